@@ -697,8 +697,8 @@
   killed-by: { tests: [agent::attempts] }
 - name: a-connection-to-a-service-serves-two-endpoints
   file: core/src/agent/services/pool.rs
-  find: idle.listener == listener
-  replace: idle.listener == listener || true
+  find: idle.backend == backend
+  replace: idle.backend == backend || true
   killed-by: { tests: [agent::pool_laws] }
 - name: request-on-a-stale-connection-is-not-retried
   file: core/src/agent/calls/request.rs
@@ -715,6 +715,21 @@
   find: "self.send(cx.io, route, Word::Reset(Reset { reason, started: true }));"
   replace: "let _ = Reset { reason, started: true };"
   killed-by: { tests: [agent::forward] }
+- name: a-route-matches-part-of-a-segment
+  file: core/src/endpoints/prefix.rs
+  find: "matches!(rest, [] | [b'/', ..])"
+  replace: "matches!(rest, [] | [_, ..])"
+  killed-by: { tests: [agent::routes] }
+- name: an-ambiguous-path-takes-a-route
+  file: core/src/agent/path_routes.rs
+  find: "normalize_path(path).ok_or(Reason::BadRequest)?"
+  replace: "normalize_path(path).unwrap_or_else(|| path.to_vec())"
+  killed-by: { tests: [agent::routes] }
+- name: a-dead-route-makes-its-listener-unhealthy
+  file: core/src/agent/calls/callers.rs
+  find: "&& !self.listeners.is_route(backend)"
+  replace: "&& (true || !self.listeners.is_route(backend))"
+  killed-by: { tests: [agent::routes] }
 - name: internal-headers-reach-the-service
   file: core/src/agent/calls/heads.rs
   find: "upgrade, rules::is_pico"

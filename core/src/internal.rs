@@ -28,9 +28,11 @@ pub mod agent {
     pub use crate::agent::machine::Agent;
     pub use crate::agent::message::{ListenerId, Message, Token};
     pub use crate::agent::options::{
-        ForwardedHost, ListenerOptions, Options, ProxyProtocol, TcpOptions,
+        BackendOptions, ForwardedHost, ListenerOptions, Options, ProxyProtocol, RouteOptions,
+        TcpOptions,
     };
     pub use crate::agent::status::{Outcomes, Status};
+    pub use crate::endpoints::prefix::PathPrefix;
     pub use crate::protection::AccessReport;
 }
 

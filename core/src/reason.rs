@@ -173,6 +173,9 @@ pub enum Reason {
     /// The service reset an established TCP or upgraded connection.
     #[error("the service reset the connection")]
     ServiceReset,
+    /// The agent could not connect to the service of a path route. Its other services may work.
+    #[error("the agent could not connect to the service for this path")]
+    RouteUnreachable,
 }
 
 /// The codes that represent one [`Reason`] in each protocol: a row of `spec/errors.md`.
@@ -211,7 +214,7 @@ pub use crate::compat::aliases::ToldCodes as Told;
 
 impl Reason {
     /// All reasons, indexed by RPC code.
-    pub const ALL: [Self; 47] = [
+    pub const ALL: [Self; 48] = [
         Self::Closed,
         Self::Internal,
         Self::Canceled,
@@ -259,6 +262,7 @@ impl Reason {
         Self::Paused,
         Self::Misdirected,
         Self::ServiceReset,
+        Self::RouteUnreachable,
     ];
 
     /// Returns the error code, HTTP status, WebSocket close code and RPC code for this reason.
@@ -312,6 +316,7 @@ impl Reason {
             Self::Paused => ("paused", 503, 1013, 44),
             Self::Misdirected => ("misdirected", 421, 1008, 45),
             Self::ServiceReset => ("service_reset", 502, 1014, 46),
+            Self::RouteUnreachable => ("route_unreachable", 502, 1011, 47),
         };
         Codes { code, status, close, rpc }
     }

@@ -1,5 +1,6 @@
 //! The I/O context that the parts of an agent share: time, randomness, sockets, DNS and actions.
 
+use super::backends::BackendKey;
 use super::calls::CallId;
 use super::in_process::InProcess;
 use super::listeners::ListenerKey;
@@ -45,8 +46,8 @@ pub(super) enum Timer {
     Conn(ConnId),
     Registration(Slot),
     Name(NameId),
-    /// The next attempt to connect for the calls that wait for a listener's service.
-    Held(ListenerKey),
+    /// The next attempt to connect for the calls that wait for a backend's service.
+    Held(BackendKey),
     /// Queued registrations can dial again after a proxy authentication backoff.
     Dials,
     Shortcuts,

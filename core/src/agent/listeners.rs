@@ -1,18 +1,15 @@
-//! The listeners of an agent, each of which maps an endpoint to a local service.
+//! The listeners of an agent, each of which maps an endpoint to local services.
 
-use super::calls::Findings;
-use super::in_process::InProcess;
+use super::backends::{Backend, BackendKey, BackendKeys, OUTLIVES};
 use super::io::Io;
 use super::message::ListenerId;
-use super::names::NameId;
-use super::options::{ForwardedHost, ListenerOptions, TcpOptions};
-use super::settings::{self, HostHeader, Protocol};
+use super::options::{ListenerOptions, RouteOptions, TcpOptions};
+use super::path_routes::PathRoutes;
 use super::status::Status;
 use crate::endpoints::{Access, EndpointRule, PathPattern, Users};
-use crate::head::Fields;
-use crate::host::{Fault, Wire};
-use crate::http1::{Defect, rules};
-use crate::http2;
+use crate::head::RequestHead;
+use crate::host::Fault;
+use crate::http1::Defect;
 use crate::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::note::Note;
 use crate::routing::EndpointId;
@@ -20,7 +17,7 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
-use core::time::Duration;
+use core::iter;
 use http::Method;
 
 /// Identifies a listener within the agent. Unlike a [`ListenerId`], a key is never reused.
@@ -79,51 +76,41 @@ impl<T> PerListener<T> {
 #[derive(Debug)]
 pub(super) struct Listeners {
     keys: ConnIds,
+    backend_keys: BackendKeys,
     /// The listeners that have not been asked to stop.
     ids: BTreeMap<ListenerId, ListenerKey>,
     all: PerListener<Listener>,
 }
 
-/// An endpoint, and how its requests are passed to its service.
+/// An endpoint, and the services that handle its requests.
 #[derive(Debug)]
 pub(super) struct Listener {
     pub(super) endpoint: EndpointId,
-    /// The service's entry in the DNS cache.
-    pub(super) service: NameId,
-    /// The transport for HTTP/1 connections to the service.
-    pub(super) wire: Wire,
-    /// The transport for all connections to the service, if it runs in this process.
-    pub(super) in_process: Option<Wire>,
-    /// The HTTP version to use with the service.
-    protocol: Protocol,
-    /// The value that replaces the `Host` header, or `None` to keep the client's.
-    pub(super) host: Option<String>,
-    /// The service's host and port, used for requests without a `Host` header.
-    pub(super) authority: String,
-    /// The endpoint's first public URL, if the service runs in this process.
+    /// The default backend, which serves the paths without a route. Only this backend identifies
+    /// the listener in events and determines its health.
+    pub(super) backend: Backend,
+    pub(super) routes: PathRoutes,
+    /// The endpoint's first public URL, if one of its services runs in this process.
     pub(super) public_url: Option<String>,
-    /// The service's display name.
-    pub(super) name: String,
     /// The access rule that the agent enforces for the service, if any.
     pub(super) rule: Option<Box<EndpointRule>>,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
     /// Whether this public TCP listener has a private successor, and so accepts no connections.
     pub(super) withdrawn: bool,
-    pub(super) forwarded_host: ForwardedHost,
-    /// How long after its arrival a call keeps trying to connect to the service.
-    pub(super) retry_for: Duration,
-    /// Whether the last attempt to connect to the service failed.
-    pub(super) unreachable: bool,
-    pub(super) findings: Findings,
 }
 
 impl Listeners {
     pub(super) const fn new() -> Self {
-        Self { keys: ConnIds::new(Side::Dialed), ids: BTreeMap::new(), all: PerListener::new() }
+        Self {
+            keys: ConnIds::new(Side::Dialed),
+            backend_keys: BackendKeys::new(),
+            ids: BTreeMap::new(),
+            all: PerListener::new(),
+        }
     }
 
-    /// Adds a listener. Returns `None` if `id` is in use.
+    /// Adds a listener without its routes. Returns `None` if `id` is in use.
     pub(super) fn add(
         &mut self,
         io: &mut Io,
@@ -133,29 +120,55 @@ impl Listeners {
         if self.ids.contains_key(&id) {
             return None;
         }
-        let service = match &options.in_process {
-            // The entry only identifies the service's pool. An IP address causes no lookups.
-            Some(service) => io.names.add("0.0.0.0", service.index),
-            None => io.names.add(&options.service.host, options.service.port),
-        };
-        let listener = Listener::new(service, options);
         let key = ListenerKey(self.keys.issue());
-        self.all.insert(key, listener);
+        let backend_key = self.backend_keys.issue(key);
+        let backend = Backend::open(
+            io,
+            backend_key,
+            &options.endpoint,
+            &options.backend(),
+            options.service_name(),
+        );
+        self.all.insert(key, Listener::new(backend, options));
         self.ids.insert(id, key);
         Some(key)
     }
 
-    /// Applies new options to a listener. Returns `false`, and changes nothing, if they need a new
-    /// listener.
+    /// Applies new options to a listener, except for its routes. Returns `false`, and changes
+    /// nothing, if they need a new listener.
     pub(super) fn update(&mut self, key: ListenerKey, options: &ListenerOptions) -> bool {
         let old = self.all.at_mut(key);
-        let new = Listener::new(old.service, options.clone());
+        let Some(backend) = old.backend.updated(&options.backend(), options.service_name()) else {
+            return false;
+        };
+        let new = Listener::new(backend, options.clone());
         let is_compatible = old.can_become(&new);
         if is_compatible {
-            let public_url = old.public_url.take();
-            *old = Listener { unreachable: old.unreachable, public_url, ..new };
+            let (public_url, routes) = (old.public_url.take(), core::mem::take(&mut old.routes));
+            *old = Listener { routes, public_url, ..new };
         }
         is_compatible
+    }
+
+    /// Replaces the routes of a listener, and returns the keys of the new backends.
+    pub(super) fn set_routes(
+        &mut self,
+        io: &mut Io,
+        key: ListenerKey,
+        routes: &[RouteOptions],
+    ) -> Vec<BackendKey> {
+        let Listener { endpoint, routes: own, .. } = self.all.at_mut(key);
+        own.set(io, &mut self.backend_keys, (key, &*endpoint), routes)
+    }
+
+    /// Removes and returns the backends of a listener's former routes that are no longer in use.
+    pub(super) fn take_retired(
+        &mut self,
+        key: ListenerKey,
+        is_used: impl Fn(BackendKey) -> bool,
+    ) -> Vec<Backend> {
+        let retired = self.all.at_mut(key).routes.take_retired(is_used);
+        self.release_keys(retired)
     }
 
     /// Makes `id` available again, and returns the key of the listener that had it.
@@ -165,44 +178,65 @@ impl Listeners {
 
     /// Gives a listener the access rule of its successor, so that a new restriction applies at once.
     /// The rule of another service could be weaker than this service needs, and is not adopted.
-    pub(super) fn adopt_rule(&mut self, key: ListenerKey, successor: &ListenerOptions) {
+    /// If this returns `true`, the listener must also get the routes that the rule is meant for.
+    pub(super) fn adopt_rule(&mut self, key: ListenerKey, successor: &ListenerOptions) -> bool {
         let listener = self.all.at_mut(key);
-        if listener.name == successor.service_name() {
+        let is_same_service = listener.backend.name == successor.service_name();
+        if is_same_service {
             listener.rule = successor.rule.clone().map(Box::new);
             let is_private = |tcp: Option<TcpOptions>| tcp.is_some_and(|tcp| tcp.private);
             listener.withdrawn = is_private(successor.tcp) && !is_private(listener.tcp);
         }
+        is_same_service
     }
 
     pub(super) fn key_of(&self, id: ListenerId) -> Option<ListenerKey> {
         self.ids.get(&id).copied()
     }
 
-    pub(super) fn remove(&mut self, key: ListenerKey) -> Listener {
+    /// Removes a listener, and returns all of its backends.
+    pub(super) fn remove(&mut self, key: ListenerKey) -> Vec<Backend> {
         self.keys.release(key.0);
-        self.all.remove(key)
+        let Listener { backend, routes, .. } = self.all.remove(key);
+        self.release_keys(iter::once(backend).chain(routes.into_backends()).collect())
     }
 
     pub(super) fn get(&self, key: ListenerKey) -> &Listener {
         self.all.at(key)
     }
 
-    pub(super) fn get_mut(&mut self, key: ListenerKey) -> &mut Listener {
-        self.all.at_mut(key)
+    pub(super) fn backend(&self, key: BackendKey) -> &Backend {
+        let listener = self.get(key.listener);
+        if listener.backend.key == key {
+            return &listener.backend;
+        }
+        listener.routes.find(key).expect(OUTLIVES)
     }
 
-    /// Returns the HTTP listener that has this endpoint and service, unless it is being removed.
-    pub(super) fn find_http(&self, endpoint: &EndpointId, service: &str) -> Option<ListenerKey> {
-        self.ids.values().copied().find(|key| {
-            let listener = self.get(*key);
-            listener.endpoint == *endpoint && listener.name == service && listener.tcp.is_none()
+    /// Returns `true` if a backend belongs to a path route.
+    pub(super) fn is_route(&self, key: BackendKey) -> bool {
+        self.get(key.listener).backend.key != key
+    }
+
+    /// Returns the backend named `service` of an HTTP listener for `endpoint`, unless it is being
+    /// removed. If several routes lead to the service, prefers the route that `head` has taken.
+    pub(super) fn find_http(
+        &self,
+        endpoint: &EndpointId,
+        service: &str,
+        head: &RequestHead,
+    ) -> Option<&Backend> {
+        let listeners = self.ids.values().map(|key| self.get(*key));
+        listeners.filter(|it| it.endpoint == *endpoint && it.tcp.is_none()).find_map(|listener| {
+            let taken = listener.routes.taken_by(head).into_iter();
+            taken.chain(listener.backends()).find(|backend| backend.name == service)
         })
     }
 
     /// Adds the state of the listeners' services to `status`, except for `uncounted`.
     pub(super) fn count(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
         for key in self.all.keys().into_iter().filter(|key| !uncounted.contains(key)) {
-            status.unreachable += usize::from(self.get(key).unreachable);
+            status.unreachable += self.get(key).backends().filter(|it| it.unreachable).count();
         }
     }
 
@@ -222,67 +256,76 @@ impl Listeners {
     /// Records the public URLs that a node has sent for a listener.
     pub(super) fn set_public_urls(&mut self, key: ListenerKey, urls: &[String]) {
         let listener = self.all.at_mut(key);
-        if listener.in_process.is_some() {
+        if listener.backends().any(|backend| backend.in_process.is_some()) {
             let is_http = |url: &&String| url.starts_with("https://") || url.starts_with("http://");
             listener.public_url =
                 urls.iter().filter(is_http).find(|url| !url.contains('*')).cloned();
         }
     }
 
-    /// Records that a connection to a listener's service was established.
-    pub(super) fn set_reachable(&mut self, key: ListenerKey) {
-        self.all.at_mut(key).unreachable = false;
+    /// Records that a connection to a backend's service was established.
+    pub(super) fn set_reachable(&mut self, key: BackendKey) {
+        self.backend_mut(key).unreachable = false;
     }
 
-    /// Reports that a listener's service is unreachable, unless the previous attempt also failed.
-    pub(super) fn set_unreachable(&mut self, io: &mut Io, key: ListenerKey, fault: Fault) {
-        let listener = self.all.at_mut(key);
-        if !core::mem::replace(&mut listener.unreachable, true) {
-            let (endpoint, service) = (listener.endpoint.to_string(), listener.name.clone());
+    /// Reports that a backend's service is unreachable, unless the previous attempt also failed.
+    pub(super) fn set_unreachable(&mut self, io: &mut Io, key: BackendKey, fault: Fault) {
+        let backend = self.backend_mut(key);
+        if !core::mem::replace(&mut backend.unreachable, true) {
+            let (endpoint, service) = (backend.endpoint.to_string(), backend.name.clone());
             io.note(Note::ServiceUnreachable { endpoint, service, fault });
         }
+    }
+
+    /// Reports that a backend's service sent an invalid response.
+    pub(super) fn report_defect(&self, io: &mut Io, key: BackendKey, defect: Defect) {
+        let backend = self.backend(key);
+        let service = if backend.in_process.is_some() { &backend.name } else { &backend.authority };
+        let (endpoint, service) = (backend.endpoint.to_string(), service.clone());
+        io.note(Note::BadResponse { endpoint, service, defect });
+    }
+
+    pub(super) fn backend_mut(&mut self, key: BackendKey) -> &mut Backend {
+        let listener = self.all.at_mut(key.listener);
+        if listener.backend.key == key {
+            return &mut listener.backend;
+        }
+        listener.routes.find_mut(key).expect(OUTLIVES)
+    }
+
+    fn release_keys(&mut self, backends: Vec<Backend>) -> Vec<Backend> {
+        for backend in &backends {
+            self.backend_keys.release(backend.key);
+        }
+        backends
     }
 }
 
 impl Listener {
-    fn new(entry: NameId, options: ListenerOptions) -> Self {
-        let name = options.service_name();
-        let ListenerOptions { endpoint, service, host_header, wire, protocol, rule, tcp, .. } =
-            options;
-        let usual = if wire == Wire::Plain { Protocol::Auto(wire) } else { Protocol::Http1 };
-        let authority = settings::authority(&service.host, service.port, wire);
-        let host = match host_header {
-            HostHeader::Keep if options.forwarded_host == ForwardedHost::Public => None,
-            HostHeader::Keep | HostHeader::Rewrite => Some(authority.clone()),
-            HostHeader::Value(value) => Some(value),
-        };
+    fn new(backend: Backend, options: ListenerOptions) -> Self {
+        let ListenerOptions { endpoint, rule, tcp, .. } = options;
         Self {
             endpoint,
-            service: entry,
-            wire,
-            in_process: options.in_process.as_ref().map(InProcess::wire),
-            protocol: protocol.unwrap_or(usual),
-            host,
-            authority,
+            backend,
+            routes: PathRoutes::default(),
             public_url: None,
-            name,
             tcp,
             withdrawn: false,
             rule: rule.map(Box::new),
-            forwarded_host: options.forwarded_host,
-            retry_for: options.retry_for,
-            unreachable: false,
-            findings: Findings::default(),
         }
     }
 
-    /// Returns whether this listener's tunnels, calls and pooled connections are valid for `new`.
+    /// Iterates over the default backend and those of the current routes.
+    fn backends(&self) -> impl Iterator<Item = &Backend> {
+        iter::once(&self.backend).chain(self.routes.backends())
+    }
+
+    /// Returns whether this listener's tunnels and calls are valid for `new`.
     fn can_become(&self, new: &Self) -> bool {
         // A tunnel is registered as either public or private.
-        let transport =
-            |it: &Self| (it.wire, it.in_process, it.protocol, it.tcp.map(|tcp| tcp.private));
-        (&self.endpoint, &self.name) == (&new.endpoint, &new.name)
-            && transport(self) == transport(new)
+        let privacy = |it: &Self| it.tcp.map(|tcp| tcp.private);
+        self.endpoint == new.endpoint
+            && privacy(self) == privacy(new)
             && self.restrictions() == new.restrictions()
             // Only TCP calls record their client, to be checked against the new networks.
             && (self.tcp.is_some() || new.allows_clients_of(self))
@@ -302,32 +345,5 @@ impl Listener {
             Some(rule) => (&rule.access, &rule.methods, &rule.paths),
             None => (&Access::Public, &[], &[]),
         }
-    }
-
-    /// Returns the transport to use if a request with these headers goes to the service over
-    /// HTTP/2. Upgrades and requests with connection-bound authentication always use HTTP/1,
-    /// because they need a dedicated connection.
-    pub(super) fn http2(&self, fields: &Fields, upgrade: bool) -> Option<Wire> {
-        let alone = upgrade || fields.get(rules::CONNECTION).is_some();
-        let wire = match self.protocol {
-            Protocol::Http2(wire) => Some(wire),
-            Protocol::Auto(wire) => Some(wire).filter(|_| http2::is_grpc(fields)),
-            Protocol::Http1 => None,
-        };
-        wire.filter(|_| !alone)
-    }
-
-    /// Returns the scheme and authority at which another program can reach the service, unless the
-    /// service runs in this process.
-    pub(super) fn origin(&self) -> Option<String> {
-        let scheme = if self.wire == Wire::Plain { "http" } else { "https" };
-        self.in_process.is_none().then(|| alloc::format!("{scheme}://{}", self.authority))
-    }
-
-    /// Reports that the service sent an invalid response.
-    pub(super) fn report_defect(&self, io: &mut Io, defect: Defect) {
-        let service = if self.in_process.is_some() { &self.name } else { &self.authority };
-        let (endpoint, service) = (self.endpoint.to_string(), service.clone());
-        io.note(Note::BadResponse { endpoint, service, defect });
     }
 }

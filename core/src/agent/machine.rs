@@ -11,9 +11,10 @@
 //! | `Calls`, through `Callers` | requests in flight, and their responses | `Uplinks`, `Listeners` |
 //! | `Health` | health checks of the services | `Uplinks`, `Listeners` |
 //! | `Uplinks` | connections to the server | |
-//! | `Listeners` | each listener's configuration | |
+//! | `Listeners` | each listener's configuration and backends | |
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
+use super::backends::Backend;
 use super::calls::{CallId, Callers, Calls, replay};
 use super::handovers::Handovers;
 use super::health::{self, Health};
@@ -21,7 +22,7 @@ use super::io::{Change, Connection, Io, Timer};
 use super::listeners::{ListenerKey, Listeners};
 use super::message::{ListenerId, Message};
 use super::names::{Answer, Waiter};
-use super::options::{ListenerOptions, Options};
+use super::options::{ListenerOptions, Options, RouteOptions};
 use super::services::Services;
 use super::settings::SettingsError;
 use super::shortcuts::Shortcuts;
@@ -189,10 +190,12 @@ impl Agent {
 
     fn add_listener(&mut self, id: ListenerId, mut options: ListenerOptions) {
         let check = options.health_check.take().filter(|_| options.in_process.is_none());
+        let routes = core::mem::take(&mut options.routes);
         if !matches!(self.phase, Phase::Draining(_))
             && let Some(key) = self.listeners.add(&mut self.io, id, options)
         {
-            self.services.add(key);
+            self.services.add(self.listeners.get(key).backend.key);
+            self.set_routes(key, &routes);
             if let Some(check) = check {
                 self.check(|health, cx| health.add(cx, key, check));
             }
@@ -204,8 +207,8 @@ impl Agent {
     }
 
     fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
-        for old in self.handovers.predecessors(id) {
-            self.listeners.adopt_rule(old, &options);
+        for old in self.handovers.predecessors(id).collect::<Vec<_>>() {
+            self.adopt_rule(old, &options);
         }
         // An offline listener starts over, because the server may have rejected it for good.
         if let Some(key) = self.listeners.key_of(id)
@@ -214,6 +217,7 @@ impl Agent {
                 || self.services.has_resumable(key))
             && self.listeners.update(key, &options)
         {
+            self.set_routes(key, &options.routes);
             self.tunnels.update(&mut self.io, key, self.listeners.get(key));
             let check = options.health_check.filter(|_| options.in_process.is_none());
             self.check(|health, cx| health.update(cx, key, check));
@@ -223,11 +227,42 @@ impl Agent {
             return;
         }
         if let Some(old) = self.listeners.release_id(id) {
-            self.listeners.adopt_rule(old, &options);
+            self.adopt_rule(old, &options);
             self.tunnels.supersede(old);
             self.handovers.begin(&mut self.io, old, id);
         }
         self.add_listener(id, options);
+    }
+
+    /// Gives a replaced listener the access rule and the routes of its successor, or neither.
+    fn adopt_rule(&mut self, key: ListenerKey, successor: &ListenerOptions) {
+        if self.listeners.adopt_rule(key, successor) {
+            self.set_routes(key, &successor.routes);
+        }
+    }
+
+    /// Replaces the routes of a listener. The backend of a removed route that still has calls is
+    /// freed by a later change, or with the listener.
+    fn set_routes(&mut self, key: ListenerKey, routes: &[RouteOptions]) {
+        for backend in self.listeners.set_routes(&mut self.io, key, routes) {
+            self.services.add(backend);
+        }
+        let unused = self.listeners.take_retired(key, |backend| self.calls.any_to(backend));
+        self.free_backends(unused);
+    }
+
+    /// Frees the state of backends that have no calls.
+    fn free_backends(&mut self, backends: Vec<Backend>) {
+        let io = &mut self.io;
+        for Backend { key, service, .. } in backends {
+            io.timers.forget(Timer::Held(key));
+            self.calls.held.remove(&key);
+            self.services.remove(io, key);
+            if io.names.release(service) {
+                io.timers.forget(Timer::Name(service));
+                self.services.remove_pool(service);
+            }
+        }
     }
 
     /// Starts draining listeners whose IDs have been released.
@@ -248,17 +283,10 @@ impl Agent {
         self.serve(|services, cx| services.end_resumable(cx, Some(key)));
         debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
         self.check(|health, cx| health.remove(cx, key));
-        let io = &mut self.io;
-        io.timers.forget(Timer::Grace(Some(key)));
-        io.timers.forget(Timer::Held(key));
-        self.calls.held.remove(&key);
-        self.tunnels.remove(io, key);
-        self.services.remove(io, key);
-        let service = self.listeners.remove(key).service;
-        if io.names.release(service) {
-            io.timers.forget(Timer::Name(service));
-            self.services.remove_pool(service);
-        }
+        self.io.timers.forget(Timer::Grace(Some(key)));
+        self.tunnels.remove(&mut self.io, key);
+        let backends = self.listeners.remove(key);
+        self.free_backends(backends);
         true
     }
 
@@ -467,8 +495,8 @@ impl Agent {
                     self.on_resolved(answer);
                 }
             }
-            Timer::Held(listener) => self.serve(|services, cx| {
-                for call in cx.retry_held(listener) {
+            Timer::Held(backend) => self.serve(|services, cx| {
+                for call in cx.retry_held(backend) {
                     services.connect(cx, call);
                 }
             }),

@@ -13,6 +13,7 @@
 //! that several calls share frames and writes.
 
 pub(crate) mod admin;
+mod backends;
 mod calls;
 pub(crate) mod capture;
 mod handovers;
@@ -25,6 +26,7 @@ pub(crate) mod machine;
 pub(crate) mod message;
 mod names;
 pub(crate) mod options;
+mod path_routes;
 mod services;
 mod settings;
 mod shortcuts;

@@ -9,6 +9,7 @@ use super::settings::{
     service_name,
 };
 use crate::endpoints::EndpointRule;
+use crate::endpoints::prefix::PathPrefix;
 use crate::head::{valid_target, valid_value};
 use crate::host::Wire;
 use crate::id::WorkerId;
@@ -158,6 +159,40 @@ pub struct ListenerOptions {
     pub forwarded_host: ForwardedHost,
     /// How long after its arrival a call keeps trying to connect to the service.
     pub retry_for: Duration,
+    /// The paths that other services handle. Each prefix occurs once. A TCP listener has no routes.
+    pub routes: Vec<RouteOptions>,
+}
+
+/// A path route, which sends the requests below a prefix to another service than the listener's.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct RouteOptions {
+    /// The paths that the route matches, unless another route has a longer prefix.
+    pub prefix: PathPrefix,
+    /// Whether the service receives the path without the prefix.
+    pub strip_prefix: bool,
+    /// The service.
+    pub backend: BackendOptions,
+}
+
+/// A service and how requests are passed to it. [`ListenerOptions`] describes the fields.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct BackendOptions {
+    /// The service's address.
+    pub service: Service,
+    /// A service in the agent's own process.
+    pub in_process: Option<InProcess>,
+    /// The `Host` header that the service receives.
+    pub host_header: HostHeader,
+    /// The transport for HTTP/1 connections.
+    pub wire: Wire,
+    /// The HTTP version.
+    pub protocol: Option<Protocol>,
+    /// The origin in `X-Forwarded-Host` and `X-Forwarded-Proto`.
+    pub forwarded_host: ForwardedHost,
+    /// How long a call keeps trying to connect.
+    pub retry_for: Duration,
 }
 
 /// The origin that the `X-Forwarded-*` headers of a request name.
@@ -187,6 +222,7 @@ impl ListenerOptions {
             tcp: None,
             forwarded_host: ForwardedHost::Public,
             retry_for: Duration::ZERO,
+            routes: Vec::new(),
         }
     }
 
@@ -205,11 +241,56 @@ impl ListenerOptions {
 
     /// Rejects options that cannot work or that would produce malformed HTTP requests.
     pub fn check(&self) -> Result<(), SettingsError> {
+        self.backend().check(&self.endpoint)?;
+        self.routes.iter().try_for_each(|route| route.backend.check(&self.endpoint))
+    }
+
+    /// Returns the options of the service that handles the paths without a route.
+    pub(super) fn backend(&self) -> BackendOptions {
+        BackendOptions {
+            service: self.service.clone(),
+            in_process: self.in_process.clone(),
+            host_header: self.host_header.clone(),
+            wire: self.wire,
+            protocol: self.protocol,
+            forwarded_host: self.forwarded_host,
+            retry_for: self.retry_for,
+        }
+    }
+}
+
+impl RouteOptions {
+    /// Creates a route that keeps its prefix, with the same defaults as [`ListenerOptions::new`].
+    pub const fn new(prefix: PathPrefix, service: Service) -> Self {
+        let backend = BackendOptions {
+            service,
+            in_process: None,
+            host_header: HostHeader::Keep,
+            wire: Wire::Plain,
+            protocol: None,
+            forwarded_host: ForwardedHost::Public,
+            retry_for: Duration::ZERO,
+        };
+        Self { prefix, strip_prefix: false, backend }
+    }
+}
+
+impl BackendOptions {
+    /// Returns the name of an HTTP service in events.
+    pub fn name(&self) -> String {
+        match &self.in_process {
+            Some(service) => service.name.clone(),
+            None => service_name(&self.service, self.wire),
+        }
+    }
+
+    /// Rejects options that cannot work for a service of `endpoint`.
+    pub fn check(&self, endpoint: &EndpointId) -> Result<(), SettingsError> {
         check_address(&self.service.host, self.service.port)?;
         if let HostHeader::Value(value) = &self.host_header
             && (value.is_empty() || !valid_value(value.as_bytes()))
         {
-            return Err(SettingsError::HostHeader(self.endpoint.to_string()));
+            return Err(SettingsError::HostHeader(endpoint.to_string()));
         }
         Ok(())
     }

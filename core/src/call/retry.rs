@@ -45,7 +45,8 @@ impl Failed {
     fn tried_on_substitute(self, holder: Boot) -> Tried {
         // A lost tunnel or an unreachable service also counts against the bypassed node. That node
         // leads to the same service, and may be the reason that the substitute broke.
-        let shared = self.is_cut_off() || self.reset.reason == Reason::ServiceUnreachable;
+        let shared = self.is_cut_off()
+            || matches!(self.reset.reason, Reason::ServiceUnreachable | Reason::RouteUnreachable);
         let place = if self.is_refusal() && !shared { self.place } else { Place::Node(holder) };
         Tried { place, failure: Failure::Lost }
     }
@@ -81,7 +82,8 @@ impl Call {
         };
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
         out.extend(avoided.then_some(Action::Avoid(place)));
-        let refused = avoided || tried.failure == Failure::Stale;
+        let refused =
+            avoided || reset.reason == Reason::RouteUnreachable || tried.failure == Failure::Stale;
         self.refused_at.extend(refused.then_some(Tried { place, ..tried }));
         self.leave(out);
         if let Some((endpoint, mut head)) = retry_request {
@@ -161,6 +163,8 @@ pub(super) fn reason_for_client(reason: Reason, started: bool) -> Reason {
     );
     if passes {
         reason
+    } else if reason == Reason::RouteUnreachable {
+        Reason::ServiceUnreachable
     } else if started {
         // An attempt may have reached the service, so report a lost upstream even if a later
         // attempt was refused.

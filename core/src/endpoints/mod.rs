@@ -8,11 +8,12 @@ pub(crate) mod managed;
 pub(crate) mod passthrough;
 pub(crate) mod passwords;
 mod paths;
+pub(crate) mod prefix;
 pub(crate) mod users;
 pub(crate) mod values;
 
 pub use paths::PathPattern;
-pub(crate) use paths::unescaped;
+pub(crate) use paths::{normalize as normalize_path, unescaped};
 pub use users::Users;
 pub(crate) use users::{Lookup, basic_credentials, look_up};
 
@@ -176,7 +177,7 @@ pub(crate) fn basic_challenge(endpoint: &str) -> Refused {
 
 /// Returns the path of the request target, or `None` if the target is not a path, as in `OPTIONS
 /// *`.
-fn path_of(head: &RequestHead) -> Option<&[u8]> {
+pub(crate) fn path_of(head: &RequestHead) -> Option<&[u8]> {
     let absolute = head.absolute().ok()?;
     let target = absolute.map_or(head.target(), |absolute| absolute.origin);
     let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();

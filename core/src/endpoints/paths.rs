@@ -38,7 +38,7 @@ impl PathPattern {
 ///
 /// Returns `None` if a service could interpret the path as having a different prefix, for example
 /// because of dot segments or control characters.
-pub(super) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
+pub(crate) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
     let all = unescaped(path);
     let text = core::str::from_utf8(&all).ok()?;
     if text.chars().any(char::is_control) || text.split(['/', '\\']).any(is_dots) {

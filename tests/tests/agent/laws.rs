@@ -8,6 +8,7 @@ use pico_core::Machine as _;
 use pico_core::Reason;
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
+use pico_core::internal::agent::{PathPrefix, RouteOptions};
 use pico_core::rpc::{self, Reset, Word};
 use proptest::prelude::*;
 use std::time::Duration;
@@ -43,6 +44,11 @@ struct World {
 impl World {
     fn new(seed: u64, restless: bool) -> Self {
         let mut settings = settings(&["a", "b"]);
+        // All calls to `b` take a route.
+        let (prefix, listener) = (PathPrefix::parse("/path").unwrap(), &mut settings.listeners[1]);
+        let mut route = RouteOptions::new(prefix, listener.service.clone());
+        route.strip_prefix = true;
+        listener.routes.push(route);
         settings.log_requests = true;
         settings.grace = Duration::from_secs(3);
         let rig = Rig::seeded(settings, seed);

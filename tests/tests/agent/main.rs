@@ -30,6 +30,7 @@ mod register;
 mod released;
 mod request_log;
 mod retry;
+mod routes;
 mod shortcuts;
 mod stalled_uploads;
 mod tcp;

@@ -54,6 +54,7 @@ fn each_kind_of_server_error_ejects_an_upstream_and_client_errors_do_not() {
         (response(200, &[("grpc-status", "14")]), 5..=5),
         (reset(Reason::BadResponse, true), 5..=5),
         (reset(Reason::ServiceUnreachable, false), 1..=1),
+        (reset(Reason::RouteUnreachable, false), 10..=40),
         (response(404, &[]), 10..=40),
         (response(200, &[("grpc-status", "5")]), 10..=40),
     ];

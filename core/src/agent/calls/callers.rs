@@ -1,6 +1,10 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
-use super::{Call, CallId, Calls, DeferredEnd, Examiner, Request, access, capture_start, heads};
+use super::{
+    Call, CallId, Calls, DeferredEnd, Examiner, PrefixRewrite, Request, access, capture_start,
+    heads,
+};
+use crate::agent::backends::BackendKey;
 use crate::agent::capture::Direction;
 use crate::agent::in_process::client_address;
 use crate::agent::io::{Io, Timer};
@@ -66,7 +70,10 @@ impl<'a> Callers<'a> {
         let upgrade = offers.then(|| narrow(framing::upgrade_body_length(&head.fields)));
         let upgrade = upgrade.filter(|body| *body <= self.io.limits.replay_bytes);
         let client = heads::connection(&head);
-        let peer = listener.in_process.map(|_| client_address(&head));
+        let selected = listener.routes.select(&head);
+        let path_route = selected.ok().flatten();
+        let backend = path_route.map_or(&listener.backend, |route| &route.backend);
+        let peer = backend.in_process.map(|_| client_address(&head));
         let is_tcp = listener.tcp.is_some();
         let is_withdrawn = is_tcp && listener.withdrawn;
         let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
@@ -74,18 +81,25 @@ impl<'a> Callers<'a> {
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
         let allowed =
             listener.rule.as_ref().map_or(Ok(None), |rule| access::check(rule, &mut head));
-        let route = Route::new(key, listener, listener.http2(&head.fields, upgrade.is_some()));
+        let allowed = allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| (why, None)));
+        let route = Route::new(listener, backend, backend.http2(&head.fields, upgrade.is_some()));
         let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
         let address = (is_captured || is_tcp)
             .then(|| client_address(&head).ip())
             .filter(|ip| !ip.is_unspecified());
+        let stripped = path_route.filter(|route| route.strip_prefix);
+        let stripped = stripped.map(|route| PrefixRewrite::new(&route.prefix, &head));
         let rewrite =
-            if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), listener) };
+            if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), backend) };
         let record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
+        if let Some(stripped) = &stripped {
+            stripped.request(&mut head);
+        }
         let tap = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
-            recorder.begin(capture_start(self.io.now(), listener, &head, route.http2, address), end)
+            let to = (listener, backend);
+            recorder.begin(capture_start(self.io.now(), to, &head, route.http2, address), end)
         });
-        let is_examined = self.calls.diagnose_services && !is_tcp && listener.in_process.is_none();
+        let is_examined = self.calls.diagnose_services && !is_tcp && backend.in_process.is_none();
         let examiner = if is_examined { Examiner::new(&head) } else { Examiner::Off };
         let id = self.calls.insert(Box::new(Call {
             route,
@@ -94,7 +108,7 @@ impl<'a> Callers<'a> {
             stream,
             tcp_client: address.filter(|_| is_tcp),
             is_resumable: false,
-            retry_until: self.io.now() + listener.retry_for,
+            retry_until: self.io.now() + backend.retry_for,
             moved: 0,
             response: Response::None,
             is_open_ended: false,
@@ -103,6 +117,7 @@ impl<'a> Callers<'a> {
             defers_end,
             deferred_end: None,
             rewrite,
+            stripped,
             record,
             tap,
         }));
@@ -241,12 +256,15 @@ impl<'a> Callers<'a> {
             recorder.response(tap, self.io.now(), &head, end);
         }
         if !interim {
-            let listener = self.listeners.get_mut(call.route.listener);
+            let listener = self.listeners.get(call.route.listener);
             call.is_open_ended = listener.tcp.is_none() && call::is_open_ended(&head);
-            call.examiner.response(listener, &head);
+            call.examiner.response(self.listeners.backend_mut(call.route.backend), &head);
         }
         if let Some(rewrite) = &call.rewrite {
             rewrite.response(&mut head);
+        }
+        if let Some(stripped) = &call.stripped {
+            stripped.response(&mut head);
         }
         if !interim && call.tunnel.is_some() {
             self.calls.outcomes.statuses.add(head.status.as_u16());
@@ -273,7 +291,7 @@ impl<'a> Callers<'a> {
             recorder.data(tap, self.io.now(), Direction::Response, (&bytes, end));
         }
         if !call.examiner.is_off() {
-            call.examiner.data(self.io, self.listeners.get_mut(call.route.listener), &bytes);
+            call.examiner.data(self.io, self.listeners.backend_mut(call.route.backend), &bytes);
         }
         self.calls.busy.extend(call.count_body(bytes.len()));
         if end && call.must_defer_end() {
@@ -368,9 +386,8 @@ impl<'a> Callers<'a> {
     pub(crate) fn report_defect(&mut self, id: CallId, defect: Defect) {
         self.calls.capture(id, |_, tap| tap.detail = Some(defect.to_string()));
         if let Some(call) = self.calls.get_mut(id) {
-            let listener = self.listeners.get_mut(call.route.listener);
-            call.examiner.defect(self.io, listener, &defect);
-            listener.report_defect(self.io, defect);
+            call.examiner.defect(self.io, self.listeners.backend_mut(call.route.backend), &defect);
+            self.listeners.report_defect(self.io, call.route.backend, defect);
         }
     }
 
@@ -378,33 +395,34 @@ impl<'a> Callers<'a> {
     /// if it has time left to retry, and fails it otherwise.
     pub(crate) fn unreachable(&mut self, id: CallId, fault: Fault) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        let listener = call.route.listener;
-        self.listeners.set_unreachable(self.io, listener, fault);
-        call.examiner.unreachable(self.io, self.listeners.get_mut(listener), fault);
+        let backend = call.route.backend;
+        self.listeners.set_unreachable(self.io, backend, fault);
+        call.examiner.unreachable(self.io, self.listeners.backend_mut(backend), fault);
         call.route.disconnect();
         // With HTTP/2, a timeout can also concern a service that accepts connections.
         if matches!(fault, Fault::TimedOut | Fault::Unreachable)
             && !call.route.http2
-            && self.listeners.get(listener).in_process.is_none()
+            && self.listeners.backend(backend).in_process.is_none()
+            && !self.listeners.is_route(backend)
         {
-            self.calls.unanswered.push((listener, fault));
+            self.calls.unanswered.push((backend.listener, fault));
         }
         self.calls.capture(id, |_, tap| tap.detail = Some(fault.to_string()));
         if self.may_retry(id) {
-            self.hold(listener, id);
+            self.hold(backend, id);
         }
     }
 
-    /// Returns the held calls of a listener that must try to connect now: all of them if the service
+    /// Returns the held calls of a backend that must try to connect now: all of them if the service
     /// is reachable again, and otherwise one. Fails the calls that have no time left.
-    pub(crate) fn retry_held(&mut self, listener: ListenerKey) -> Vec<CallId> {
-        let is_back = !self.listeners.get(listener).unreachable;
+    pub(crate) fn retry_held(&mut self, backend: BackendKey) -> Vec<CallId> {
+        let is_back = !self.listeners.backend(backend).unreachable;
         let mut released = Vec::new();
-        for id in self.calls.held.remove(&listener).unwrap_or_default() {
+        for id in self.calls.held.remove(&backend).unwrap_or_default() {
             if is_back && self.calls.get_mut(id).is_some() {
                 released.push(id);
             } else if self.may_retry(id) {
-                if released.is_empty() { released.push(id) } else { self.hold(listener, id) }
+                if released.is_empty() { released.push(id) } else { self.hold(backend, id) }
             }
         }
         released
@@ -415,21 +433,31 @@ impl<'a> Callers<'a> {
         let Some(call) = self.calls.get_mut(id) else { return false };
         let (has_time, started) = (self.io.now() < call.retry_until, call.request.is_started());
         if !has_time {
-            self.reset(id, Reason::ServiceUnreachable, started);
+            self.reset_unreachable(id, started);
         }
         has_time
     }
 
-    fn hold(&mut self, listener: ListenerKey, id: CallId) {
-        self.calls.held.entry(listener).or_default().push_back(id);
-        self.io.timers.want(Timer::Held(listener), Some(self.io.now() + RETRY_INTERVAL));
+    fn hold(&mut self, backend: BackendKey, id: CallId) {
+        self.calls.held.entry(backend).or_default().push_back(id);
+        self.io.timers.want(Timer::Held(backend), Some(self.io.now() + RETRY_INTERVAL));
     }
 
     /// Fails a call in flight because its service has stopped answering liveness probes.
     pub(crate) fn unresponsive(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        self.listeners.set_unreachable(self.io, call.route.listener, Fault::TimedOut);
-        self.reset(id, Reason::ServiceUnreachable, true);
+        self.listeners.set_unreachable(self.io, call.route.backend, Fault::TimedOut);
+        self.reset_unreachable(id, true);
+    }
+
+    /// Fails a call whose service is unreachable. For a path route, the node gets another reason, so
+    /// that it retries the call but keeps using the tunnel for the other paths.
+    fn reset_unreachable(&mut self, id: CallId, started: bool) {
+        let is_route =
+            self.calls.get_mut(id).is_some_and(|call| self.listeners.is_route(call.route.backend));
+        let reason = if is_route { Reason::RouteUnreachable } else { Reason::ServiceUnreachable };
+        self.send(id, Word::Reset(Reset { reason, started }));
+        self.finish(id, Some(Reason::ServiceUnreachable));
     }
 
     /// Handles a connection failure during a call. Returns `true` if the call must be retried on
@@ -442,7 +470,7 @@ impl<'a> Callers<'a> {
         }
         let started = call.request.is_started();
         if reason == Reason::ConnectionLost && call.response == Response::None {
-            call.examiner.closed(self.io, self.listeners.get_mut(call.route.listener));
+            call.examiner.closed(self.io, self.listeners.backend_mut(call.route.backend));
         }
         if call.response < Response::Begun && reason == Reason::WriteTimeout {
             // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a

@@ -3,8 +3,8 @@
 //! Development servers reject unknown host names with an ordinary error response, so only the text
 //! of the body distinguishes such a rejection from the application's own errors.
 
+use crate::agent::backends::Backend;
 use crate::agent::io::Io;
-use crate::agent::listeners::Listener;
 use crate::agent::options::ForwardedHost;
 use crate::event::{Event, Mismatch};
 use crate::fault::{Fault, TlsError};
@@ -40,7 +40,7 @@ pub(super) struct Search {
     left: usize,
 }
 
-/// What the calls of one listener have shown so far.
+/// What the calls of one backend have shown so far.
 #[derive(Default, Debug)]
 pub(in crate::agent) struct Findings {
     /// Whether the service has ever sent anything.
@@ -61,9 +61,9 @@ impl Examiner {
     }
 
     /// Handles the headers of the final response.
-    pub(super) fn response(&mut self, listener: &mut Listener, head: &ResponseHead) {
+    pub(super) fn response(&mut self, backend: &mut Backend, head: &ResponseHead) {
         let Self::Waiting { is_next } = core::mem::replace(self, Self::Off) else { return };
-        listener.findings.has_responded = true;
+        backend.findings.has_responded = true;
         let status = head.status.as_u16();
         let is_suspect = match status {
             // Version 4 of webpack-dev-server sends only its message, with this status.
@@ -77,43 +77,43 @@ impl Examiner {
     }
 
     /// Handles a chunk of the response body.
-    pub(super) fn data(&mut self, io: &mut Io, listener: &mut Listener, bytes: &[u8]) {
+    pub(super) fn data(&mut self, io: &mut Io, backend: &mut Backend, bytes: &[u8]) {
         let Self::Reading(search) = self else { return };
         let found = search.feed(bytes);
         if found.is_some() || search.left == 0 {
             *self = Self::Off;
         }
         if let Some(mismatch) = found {
-            report(io, listener, mismatch);
+            report(io, backend, mismatch);
         }
     }
 
     /// Handles an invalid response.
-    pub(super) fn defect(&self, io: &mut Io, listener: &mut Listener, defect: &Defect) {
+    pub(super) fn defect(&self, io: &mut Io, backend: &mut Backend, defect: &Defect) {
         let Self::Waiting { is_next } = *self else { return };
-        listener.findings.has_responded |= defect.cause != Cause::Silence;
+        backend.findings.has_responded |= defect.cause != Cause::Silence;
         if defect.cause != Cause::StatusLine {
             return;
         }
         // An alert record starts with its type, 21, and the major version 3 (RFC 8446, section 5.1).
         if defect.word.starts_with("\\x15\\x03") {
-            report(io, listener, Mismatch::ExpectsTls);
+            report(io, backend, Mismatch::ExpectsTls);
         } else if is_next && defect.word == NEXT_REJECTION {
             // Next.js rejects a WebSocket with the body alone.
-            report(io, listener, Mismatch::Origin);
+            report(io, backend, Mismatch::Origin);
         }
     }
 
     /// Handles a connection that was closed or reset before the response. Node.js and Python react
     /// in this way to a request on a TLS port.
-    pub(super) fn closed(&self, io: &mut Io, listener: &mut Listener) {
-        if matches!(self, Self::Waiting { .. }) && !listener.findings.has_responded {
-            report(io, listener, Mismatch::ClosesSilently);
+    pub(super) fn closed(&self, io: &mut Io, backend: &mut Backend) {
+        if matches!(self, Self::Waiting { .. }) && !backend.findings.has_responded {
+            report(io, backend, Mismatch::ClosesSilently);
         }
     }
 
     /// Handles a failure to connect.
-    pub(super) fn unreachable(&self, io: &mut Io, listener: &mut Listener, fault: Fault) {
+    pub(super) fn unreachable(&self, io: &mut Io, backend: &mut Backend, fault: Fault) {
         let (Self::Waiting { .. }, Fault::Tls(error)) = (self, fault) else { return };
         let mismatch = match error {
             TlsError::Clear | TlsError::Broken => Mismatch::NoTls,
@@ -126,7 +126,7 @@ impl Examiner {
             | TlsError::Incompatible
             | TlsError::Refused(_) => return,
         };
-        report(io, listener, mismatch);
+        report(io, backend, mismatch);
     }
 }
 
@@ -146,20 +146,20 @@ impl Search {
     }
 }
 
-/// Emits an event, unless the listener already has the setting that would correct the mismatch, or
+/// Emits an event, unless the backend already has the setting that would correct the mismatch, or
 /// an event for the same setting has been emitted.
-fn report(io: &mut Io, listener: &mut Listener, mismatch: Mismatch) {
-    let is_plain = listener.wire == Wire::Plain;
+fn report(io: &mut Io, backend: &mut Backend, mismatch: Mismatch) {
+    let is_plain = backend.wire == Wire::Plain;
     let applies = match mismatch {
-        Mismatch::Host => listener.host.as_ref() != Some(&listener.authority),
-        Mismatch::Origin => listener.forwarded_host == ForwardedHost::Public,
+        Mismatch::Host => backend.host.as_ref() != Some(&backend.authority),
+        Mismatch::Origin => backend.forwarded_host == ForwardedHost::Public,
         Mismatch::ExpectsTls | Mismatch::ClosesSilently => is_plain,
         Mismatch::NoTls | Mismatch::UntrustedCertificate | Mismatch::CertificateName => !is_plain,
     };
     let kind = if mismatch == Mismatch::ClosesSilently { Mismatch::ExpectsTls } else { mismatch };
-    if applies && !listener.findings.reported.contains(&kind) {
-        listener.findings.reported.push(kind);
-        let (endpoint, service) = (listener.endpoint.clone(), listener.name.clone());
+    if applies && !backend.findings.reported.contains(&kind) {
+        backend.findings.reported.push(kind);
+        let (endpoint, service) = (backend.endpoint.clone(), backend.name.clone());
         io.events.push(Event::ServiceMismatch { endpoint, service, mismatch });
     }
 }

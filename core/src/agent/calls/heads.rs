@@ -1,7 +1,7 @@
 //! Changes that the agent makes to HTTP headers between the node and the service.
 
 use super::host_rewrite::HostRewrite;
-use crate::agent::listeners::Listener;
+use crate::agent::backends::Backend;
 use crate::agent::options::ForwardedHost;
 use crate::head::{Fields, RequestHead};
 use crate::host::Wire;
@@ -9,34 +9,34 @@ use crate::http1::rules;
 use alloc::boxed::Box;
 
 /// Prepares request headers for the service: strips hop-by-hop and Pico's internal headers, and
-/// sets `Host` as the listener is configured. If `Host` is rewritten, returns the mapping that
+/// sets `Host` as the backend is configured. If `Host` is rewritten, returns the mapping that
 /// translates the response headers back.
 pub(super) fn prepare(
     head: &mut RequestHead,
     upgrade: bool,
-    listener: &Listener,
+    backend: &Backend,
 ) -> Option<Box<HostRewrite>> {
     strip(&mut head.fields, upgrade);
-    if let Some(host) = &listener.host {
-        let tls = listener.wire != Wire::Plain;
-        let rewrite = HostRewrite::request(head, host, &listener.authority, tls);
-        if listener.forwarded_host == ForwardedHost::Local {
+    if let Some(host) = &backend.host {
+        let tls = backend.wire != Wire::Plain;
+        let rewrite = HostRewrite::request(head, host, &backend.authority, tls);
+        if backend.forwarded_host == ForwardedHost::Local {
             forward_as_local(&mut head.fields, host, tls);
         }
         return rewrite;
     }
     if head.fields.get("host").is_none() {
         // An HTTP/1.0 client can omit `Host`, but many services require it.
-        head.fields.push_front(b"Host", listener.authority.as_bytes());
+        head.fields.push_front(b"Host", backend.authority.as_bytes());
     }
     None
 }
 
 /// Prepares the headers of a replay, whose `Host` has been rewritten already or edited on purpose.
-pub(super) fn prepare_replay(head: &mut RequestHead, listener: &Listener) {
+pub(super) fn prepare_replay(head: &mut RequestHead, backend: &Backend) {
     strip(&mut head.fields, false);
     if head.fields.get("host").is_none() {
-        head.fields.push_front(b"Host", listener.authority.as_bytes());
+        head.fields.push_front(b"Host", backend.authority.as_bytes());
     }
 }
 

@@ -137,7 +137,7 @@ fn bracketed(value: &[u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Vec<u8>
 }
 
 /// Splits an HTTP, HTTPS or scheme-relative URL into its scheme, its authority and the remainder.
-fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+pub(super) fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     let (scheme, rest) = url.split_at_checked(url.iter().position(|b| b":/".contains(b))?)?;
     let http = is(scheme, b"http") || is(scheme, b"https");
     let rest = if http { rest.strip_prefix(b"://") } else { url.strip_prefix(b"//") }?;
@@ -147,7 +147,7 @@ fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
 }
 
 /// Strips a default port (`:80` or `:443`) from an authority.
-fn bare(authority: &[u8]) -> &[u8] {
+pub(super) fn bare(authority: &[u8]) -> &[u8] {
     let usual = [&b":80"[..], b":443"];
     usual.iter().find_map(|port| authority.strip_suffix(*port)).unwrap_or(authority)
 }

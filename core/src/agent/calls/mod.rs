@@ -9,6 +9,7 @@ mod deferred_end;
 mod diagnosis;
 mod heads;
 mod host_rewrite;
+mod prefix_rewrite;
 pub(super) mod replay;
 mod request;
 
@@ -16,6 +17,7 @@ pub(super) use callers::Callers;
 pub(super) use diagnosis::Findings;
 pub(super) use request::Request;
 
+use super::backends::{Backend, BackendKey};
 use super::capture::exchange::{Start, copy_request};
 use super::capture::{Direction, Recorder, Tap};
 use super::io::{Io, Timer};
@@ -38,6 +40,7 @@ use core::net::IpAddr;
 use deferred_end::DeferredEnd;
 use diagnosis::Examiner;
 use host_rewrite::HostRewrite;
+use prefix_rewrite::PrefixRewrite;
 
 /// Identifies a call across all tunnels of an agent. A tunnel returns this ID with each of the
 /// call's stream events.
@@ -64,7 +67,7 @@ pub(super) struct Calls {
     ///
     /// A held call gets no flow-control credit, so it buffers at most its initial window, and the
     /// stream limit of the tunnels bounds the number of such calls.
-    pub(super) held: BTreeMap<ListenerKey, VecDeque<CallId>>,
+    pub(super) held: BTreeMap<BackendKey, VecDeque<CallId>>,
     /// Captures the calls for the inspector, if there is one.
     pub(super) recorder: Option<Box<Recorder>>,
     /// The calls that the inspector has started, oldest first.
@@ -108,6 +111,8 @@ pub(super) struct Call {
     /// How the request's `Host` header was rewritten, so that URLs and cookies in the response
     /// headers can be translated back.
     rewrite: Option<Box<HostRewrite>>,
+    /// The prefix that a route has removed from the path, which the response headers need.
+    stripped: Option<Box<PrefixRewrite>>,
     /// The access log record, if request logging is enabled.
     record: Option<Box<Record>>,
     /// The capture state, if the call is captured for the inspector.
@@ -148,6 +153,11 @@ impl Calls {
     /// Returns `true` if a listener has calls in flight.
     pub(super) fn any_of(&self, listener: ListenerKey) -> bool {
         self.all.iter().any(|(_, call)| call.route.listener == listener)
+    }
+
+    /// Returns `true` if a backend has calls in flight.
+    pub(super) fn any_to(&self, backend: BackendKey) -> bool {
+        self.all.iter().any(|(_, call)| call.route.backend == backend)
     }
 
     /// Returns the calls of a TCP listener whose clients its access rule does not allow.
@@ -294,7 +304,7 @@ impl Call {
 /// Describes a request for the inspector.
 fn capture_start(
     at: Instant,
-    listener: &Listener,
+    (listener, backend): (&Listener, &Backend),
     head: &RequestHead,
     http2: bool,
     client: Option<IpAddr>,
@@ -302,9 +312,9 @@ fn capture_start(
     Start {
         at,
         endpoint: listener.endpoint.clone(),
-        service: listener.name.clone(),
-        origin: listener.origin(),
-        public_url: listener.public_url.clone(),
+        service: backend.name.clone(),
+        origin: backend.origin(),
+        public_url: backend.in_process.and_then(|_| listener.public_url.clone()),
         client,
         http2,
         head: copy_request(head),

@@ -23,14 +23,15 @@ use core::time::Duration;
 pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, replay: Replay) {
     let Replay { ids, endpoint, service, mut head, body, trailers } = replay;
     let end = body.is_empty() && trailers.is_none();
-    let call = cx.listeners.find_http(&endpoint, &service).and_then(|key| {
-        let listener = cx.listeners.get(key);
-        super::heads::prepare_replay(&mut head, listener);
-        let route = Route::new(key, listener, listener.http2(&head.fields, false));
-        let mut start = super::capture_start(cx.io.now(), listener, &head, route.http2, None);
+    let call = cx.listeners.find_http(&endpoint, &service, &head).and_then(|backend| {
+        let listener = cx.listeners.get(backend.key.listener);
+        super::heads::prepare_replay(&mut head, backend);
+        let route = Route::new(listener, backend, backend.http2(&head.fields, false));
+        let mut start =
+            super::capture_start(cx.io.now(), (listener, backend), &head, route.http2, None);
         start.replay = Some(ids);
         let tap = cx.calls.recorder.as_mut()?.begin(start, end)?;
-        let peer = listener.in_process.map(|_| client_address(&head));
+        let peer = backend.in_process.map(|_| client_address(&head));
         Some(Call {
             route,
             request: Request::new(head, end, None, None, peer),
@@ -38,7 +39,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
             stream: StreamId(0),
             tcp_client: None,
             is_resumable: false,
-            retry_until: cx.io.now() + listener.retry_for,
+            retry_until: cx.io.now() + backend.retry_for,
             moved: 0,
             response: Response::None,
             is_open_ended: false,
@@ -47,6 +48,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
             defers_end: false,
             deferred_end: None,
             rewrite: None,
+            stripped: None,
             record: None,
             tap: Some(tap),
         })

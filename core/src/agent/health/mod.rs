@@ -169,7 +169,8 @@ impl Health {
         match check.phase {
             Phase::Waiting if check.must_stop(cx.listeners.get(key)) => {
                 let listener = cx.listeners.get(key);
-                let (endpoint, service) = (listener.endpoint.clone(), listener.name.clone());
+                let (endpoint, service) =
+                    (listener.endpoint.clone(), listener.backend.name.clone());
                 cx.io.events.push(Event::HealthCheckStopped { endpoint, service });
                 self.remove(cx, key);
             }
@@ -182,13 +183,14 @@ impl Health {
                 check.phase = Phase::Resolving;
                 schedule(cx.io, key, check.options.timeout);
                 self.running += 1;
-                if cx.io.resolve(cx.listeners.get(key).service, Waiter::Health(key)) {
+                if cx.io.resolve(cx.listeners.get(key).backend.service, Waiter::Health(key)) {
                     self.dial(cx, key, 0, Fault::NoSuchHost);
                 }
             }
             // If DNS is slow, check the last known addresses instead.
             Phase::Resolving => {
-                let (service, timeout) = (cx.listeners.get(key).service, check.options.timeout);
+                let (service, timeout) =
+                    (cx.listeners.get(key).backend.service, check.options.timeout);
                 cx.io.names.leave(service, Waiter::Health(key));
                 schedule(cx.io, key, timeout);
                 self.dial(cx, key, 0, Fault::TimedOut);
@@ -197,7 +199,7 @@ impl Health {
                 if self.probes.get(conn).is_some_and(Probe::is_dialing) {
                     let check = self.check(key);
                     check.first = check.first.wrapping_add(tried + 1);
-                    cx.io.names.invalidate(cx.listeners.get(key).service);
+                    cx.io.names.invalidate(cx.listeners.get(key).backend.service);
                 }
                 self.finish(cx, key, Err(HealthFailure::Timeout));
             }
@@ -266,15 +268,15 @@ impl Health {
     /// `fault`.
     fn dial(&mut self, cx: &mut Context<'_>, key: ListenerKey, tried: usize, fault: Fault) {
         let (listener, check) = (cx.listeners.get(key), self.check(key));
-        let Some(to) = cx.io.names.address(listener.service, check.first, tried) else {
-            cx.io.names.invalidate(listener.service);
+        let Some(to) = cx.io.names.address(listener.backend.service, check.first, tried) else {
+            cx.io.names.invalidate(listener.backend.service);
             return self.finish(cx, key, Err(HealthFailure::Connection(fault)));
         };
         let wire = match check.options.probe {
             // The kernel accepts connections for a frozen service, but cannot complete TLS.
-            HealthProbe::Tcp if check.temporary => listener.wire,
+            HealthProbe::Tcp if check.temporary => listener.backend.wire,
             HealthProbe::Tcp => Wire::Plain,
-            HealthProbe::Http(_) => http2_wire(listener).unwrap_or(listener.wire),
+            HealthProbe::Http(_) => http2_wire(listener).unwrap_or(listener.backend.wire),
         };
         let conn = cx.io.issue();
         check.phase = Phase::Probing { conn, tried };
@@ -288,7 +290,10 @@ impl Health {
             return self.pass_tcp(cx, conn, key);
         };
         let (listener, mut fields) = (cx.listeners.get(key), Fields::new());
-        fields.push(b"Host", listener.host.as_ref().unwrap_or(&listener.authority).as_bytes());
+        fields.push(
+            b"Host",
+            listener.backend.host.as_ref().unwrap_or(&listener.backend.authority).as_bytes(),
+        );
         fields.push(b"User-Agent", USER_AGENT.as_bytes());
         fields.push(b"Accept", b"*/*");
         let head = RequestHead::new(Method::GET, path.as_bytes(), fields);
@@ -347,7 +352,7 @@ impl Health {
         check.state = before.next(result.is_ok(), &check.options);
         if core::mem::discriminant(&before) != core::mem::discriminant(&check.state) {
             let listener = cx.listeners.get(key);
-            let (endpoint, service) = (listener.endpoint.clone(), listener.name.clone());
+            let (endpoint, service) = (listener.endpoint.clone(), listener.backend.name.clone());
             cx.io.events.push(match result {
                 Ok(()) => {
                     Event::ServiceHealthy { endpoint, service, first: before == State::Unknown }
@@ -366,7 +371,7 @@ impl Health {
         match core::mem::replace(&mut check.phase, Phase::Waiting) {
             Phase::Waiting => return,
             Phase::Resolving => {
-                cx.io.names.leave(cx.listeners.get(key).service, Waiter::Health(key));
+                cx.io.names.leave(cx.listeners.get(key).backend.service, Waiter::Health(key));
             }
             Phase::Probing { conn, .. } | Phase::Discarding(conn) => self.close(cx.io, conn),
         }
@@ -432,7 +437,7 @@ fn schedule(io: &mut Io, key: ListenerKey, delay: Duration) {
 
 /// Returns the transport if the service receives ordinary requests over HTTP/2.
 fn http2_wire(listener: &Listener) -> Option<Wire> {
-    listener.http2(&Fields::new(), false)
+    listener.backend.http2(&Fields::new(), false)
 }
 
 /// Lets a service recognize health checks, for example to omit them from its log.

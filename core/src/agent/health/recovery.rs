@@ -31,7 +31,7 @@ impl Health {
         let check = self.check(key);
         (check.state, check.temporary) = (State::Unhealthy(0), true);
         let listener = cx.listeners.get(key);
-        let (endpoint, service) = (listener.endpoint.clone(), listener.name.clone());
+        let (endpoint, service) = (listener.endpoint.clone(), listener.backend.name.clone());
         let failure = HealthFailure::Connection(fault);
         cx.io.events.push(Event::ServiceUnhealthy { endpoint, service, failure });
     }

@@ -3,9 +3,9 @@
 use super::persistence::Persistence;
 use super::pool::{Idle, Pool, keep_alive};
 use super::route::{Next, Path, Route};
+use crate::agent::backends::{BackendKey, PerBackend};
 use crate::agent::calls::{Call, CallId, Callers};
 use crate::agent::io::{Connection, Io, next_deadline};
-use crate::agent::listeners::{ListenerKey, PerListener};
 use crate::agent::names::NameId;
 use crate::call::Response;
 use crate::head::ResponseHead;
@@ -30,7 +30,7 @@ pub(super) struct Http1 {
     conns: ConnMap<Box<Conn>>,
     /// The connection pool of each service that has been dialed.
     pools: BTreeMap<NameId, Pool>,
-    persistence: PerListener<Persistence>,
+    persistence: PerBackend<Persistence>,
     limits: Arc<Limits>,
 }
 
@@ -39,8 +39,8 @@ pub(super) struct Http1 {
 struct Conn {
     /// The service whose pool the connection belongs to.
     service: NameId,
-    /// The listener whose calls the connection carries.
-    listener: ListenerKey,
+    /// The backend whose calls the connection carries.
+    backend: BackendKey,
     /// The call that is currently using the connection.
     call: Option<CallId>,
     /// The HTTP/1 client state machine, or `None` while connecting.
@@ -72,21 +72,21 @@ impl Http1 {
         Self {
             conns: ConnMap::new(),
             pools: BTreeMap::new(),
-            persistence: PerListener::new(),
+            persistence: PerBackend::new(),
             limits,
         }
     }
 
-    pub(super) fn add(&mut self, listener: ListenerKey) {
-        self.persistence.insert(listener, Persistence::default());
+    pub(super) fn add(&mut self, backend: BackendKey) {
+        self.persistence.insert(backend, Persistence::default());
     }
 
-    pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
-        let own = self.conns.iter().filter(|(_, local)| local.listener == listener);
+    pub(super) fn remove(&mut self, io: &mut Io, backend: BackendKey) {
+        let own = self.conns.iter().filter(|(_, local)| local.backend == backend);
         for conn in own.map(|(conn, _)| conn).collect::<Vec<_>>() {
             self.close(io, conn);
         }
-        self.persistence.remove(listener);
+        self.persistence.remove(backend);
     }
 
     pub(super) fn remove_pool(&mut self, service: NameId) {
@@ -146,10 +146,10 @@ impl Http1 {
 
     /// Sends a call on an idle connection. Returns `false` if no suitable connection exists.
     fn reuse(&mut self, io: &mut Io, id: CallId, call: &mut Call) -> bool {
-        let Route { service, listener, .. } = call.route;
+        let Route { service, backend, .. } = call.route;
         let Some(pool) = self.pools.get_mut(&service) else { return false };
-        let seen = self.persistence.at_mut(listener);
-        while let Some(conn) = pool.take(io.now(), listener, &call.request, seen) {
+        let seen = self.persistence.at_mut(backend);
+        while let Some(conn) = pool.take(io.now(), backend, &call.request, seen) {
             if let Some(local) = self.conns.get_mut(conn)
                 && local.is(client::Machine::is_idle)
             {
@@ -183,7 +183,7 @@ impl Http1 {
         let Some(local) = self.conns.get_mut(conn) else { return };
         local.http = Some(client::Machine::new(cx.io.now(), Arc::clone(&self.limits)));
         local.due = None;
-        cx.listeners.set_reachable(local.listener);
+        cx.listeners.set_reachable(local.backend);
         match local.call.and_then(|id| cx.calls.get_mut(id)) {
             Some(call) => local.start(cx.io, conn, call),
             None => debug_assert!(false, "a dial ends with its call"),
@@ -272,7 +272,7 @@ impl Http1 {
                 // The call has been canceled.
                 (_, None) => {}
                 (client::Action::Response { head, end }, Some(id)) => {
-                    let seen = self.persistence.at_mut(local.listener);
+                    let seen = self.persistence.at_mut(local.backend);
                     seen.reuses_connections |= local.reused.is_some();
                     if let Some(pool) = self.pools.get_mut(&local.service) {
                         match local.reused {
@@ -319,7 +319,7 @@ impl Http1 {
             None => local.due.and(Some(now)),
         };
         if let Some(end) = end.filter(|end| local.idle_since <= *end) {
-            let seen = self.persistence.at_mut(local.listener);
+            let seen = self.persistence.at_mut(local.backend);
             seen.ended(now, end.since(local.idle_since), local.call.is_some());
         }
     }
@@ -340,12 +340,12 @@ impl Http1 {
             local.keep = self.limits.idle_timeout;
         }
         local.due = Some(now + local.keep);
-        let Conn { service, listener, client, peer, auth_bound, .. } = **local;
+        let Conn { service, backend, client, peer, auth_bound, .. } = **local;
         if !lasts || auth_bound && client.is_none() {
             self.close(cx.io, conn);
             return;
         }
-        let idle = Idle { conn, listener, client, peer, since: now };
+        let idle = Idle { conn, backend, client, peer, since: now };
         if let Some(old) = self.pools.entry(service).or_default().put(idle, self.limits.pool_idle) {
             self.close(cx.io, old);
         }
@@ -356,7 +356,7 @@ impl Http1 {
     fn evict_idle(&mut self, io: &mut Io, service: NameId) {
         let now = io.now();
         while let Some(pool) = self.pools.get_mut(&service)
-            && let Some((Idle { conn, listener, since, .. }, due)) = pool.eviction_candidate(now)
+            && let Some((Idle { conn, backend, since, .. }, due)) = pool.eviction_candidate(now)
         {
             if due > now {
                 if let Some(local) = self.conns.get_mut(conn) {
@@ -365,7 +365,7 @@ impl Http1 {
                 return io.mark(conn);
             }
             pool.remove_idle(now, conn);
-            self.persistence.at_mut(listener).survived(now.since(since));
+            self.persistence.at_mut(backend).survived(now.since(since));
             self.close(io, conn);
         }
     }
@@ -385,10 +385,10 @@ impl Http1 {
 }
 
 impl Conn {
-    fn new(Route { service, listener, .. }: Route, call: CallId, due: Instant) -> Self {
+    fn new(Route { service, backend, .. }: Route, call: CallId, due: Instant) -> Self {
         Self {
             service,
-            listener,
+            backend,
             call: Some(call),
             http: None,
             due: Some(due),

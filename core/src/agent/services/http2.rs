@@ -10,9 +10,9 @@
 //! sends data on that connection or on a new one.
 
 use super::route::{Next, Path, Route};
+use crate::agent::backends::{BackendKey, PerBackend};
 use crate::agent::calls::{CallId, Callers, Request};
 use crate::agent::io::{Connection, Io, next_deadline};
-use crate::agent::listeners::{ListenerKey, PerListener};
 use crate::host::{Action, Event, Fault};
 use crate::http1::{Cause, Defect};
 use crate::http2::StreamId;
@@ -34,7 +34,7 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Http2 {
     conns: ConnMap<Box<Conn>>,
-    sharing: PerListener<Sharing>,
+    sharing: PerBackend<Sharing>,
     limits: Arc<Limits>,
     /// How long a service may ignore a liveness probe before its gRPC streams fail.
     unresponsive_timeout: Duration,
@@ -68,8 +68,8 @@ const REFUSALS_MAX: u8 = 8;
 /// An HTTP/2 connection to a local service.
 #[derive(Debug)]
 struct Conn {
-    /// The listener whose service this connection leads to.
-    listener: ListenerKey,
+    /// The backend whose service this connection leads to.
+    backend: BackendKey,
     peer: Peer,
     /// The HTTP/2 client state machine, or `None` while connecting.
     http: Option<Machine>,
@@ -83,18 +83,18 @@ struct Conn {
 
 impl Http2 {
     pub(super) const fn new(limits: Arc<Limits>, unresponsive_timeout: Duration) -> Self {
-        Self { conns: ConnMap::new(), sharing: PerListener::new(), limits, unresponsive_timeout }
+        Self { conns: ConnMap::new(), sharing: PerBackend::new(), limits, unresponsive_timeout }
     }
 
-    pub(super) fn add(&mut self, listener: ListenerKey) {
-        self.sharing.insert(listener, Sharing::default());
+    pub(super) fn add(&mut self, backend: BackendKey) {
+        self.sharing.insert(backend, Sharing::default());
     }
 
-    pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
-        for conn in self.sharing.at(listener).conns.clone().into_values().flatten() {
+    pub(super) fn remove(&mut self, io: &mut Io, backend: BackendKey) {
+        for conn in self.sharing.at(backend).conns.clone().into_values().flatten() {
             self.close(io, conn);
         }
-        let sharing = self.sharing.remove(listener);
+        let sharing = self.sharing.remove(backend);
         debug_assert_eq!(sharing.dialer, None, "a dial ends with its call");
     }
 
@@ -124,30 +124,27 @@ impl Http2 {
     }
 
     /// Assigns a call to a connection, or queues it until one is available.
-    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, listener: ListenerKey, id: CallId) {
+    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, backend: BackendKey, id: CallId) {
         // Do not queue a call behind uploads that are waiting for connections of their own.
-        let overtakes = !self.sharing.at(listener).waiting.is_empty()
-            && cx
-                .calls
-                .get_mut(id)
-                .is_some_and(|call| self.room(listener, &call.request).is_some());
-        let waiting = &mut self.sharing.at_mut(listener).waiting;
+        let overtakes = !self.sharing.at(backend).waiting.is_empty()
+            && cx.calls.get_mut(id).is_some_and(|call| self.room(backend, &call.request).is_some());
+        let waiting = &mut self.sharing.at_mut(backend).waiting;
         if overtakes {
             waiting.push_front(id);
         } else {
             waiting.push_back(id);
         }
-        self.serve_waiting(cx, listener);
+        self.serve_waiting(cx, backend);
     }
 
-    /// Iterates over the established connections to a listener's service.
+    /// Iterates over the established connections to a backend's service.
     fn established(
         &self,
-        listener: ListenerKey,
+        backend: BackendKey,
         peer: Peer,
     ) -> impl Iterator<Item = (ConnId, &Machine)> {
         let machine = |conn: &ConnId| Some((*conn, self.conns.get(*conn)?.http.as_ref()?));
-        self.sharing.at(listener).conns.get(&peer).into_iter().flatten().filter_map(machine)
+        self.sharing.at(backend).conns.get(&peer).into_iter().flatten().filter_map(machine)
     }
 
     /// Returns whether a new connection is used only after the service's HTTP/2 preface arrives.
@@ -155,23 +152,23 @@ impl Http2 {
     /// An in-process service that shuts down closes new connections unread, without a `GOAWAY` that
     /// would allow a retry. Another service may have stopped responding, while the kernel still
     /// accepts its connections.
-    fn needs_preface(&self, listener: ListenerKey, peer: Peer) -> bool {
-        peer.is_some() || self.established(listener, peer).any(|(_, http)| http.is_silent())
+    fn needs_preface(&self, backend: BackendKey, peer: Peer) -> bool {
+        peer.is_some() || self.established(backend, peer).any(|(_, http)| http.is_silent())
     }
 
     /// Returns whether the waiting calls depend on the HTTP/2 preface of a new connection.
-    fn awaits_preface(&self, listener: ListenerKey, peer: Peer) -> bool {
+    fn awaits_preface(&self, backend: BackendKey, peer: Peer) -> bool {
         let is_new = |http: &Machine| !http.is_silent() && !http.is_greeted() && !http.is_leaving();
-        self.needs_preface(listener, peer)
-            && self.established(listener, peer).any(|(_, http)| is_new(http))
+        self.needs_preface(backend, peer)
+            && self.established(backend, peer).any(|(_, http)| is_new(http))
     }
 
     /// Returns the first connection that can take a request, and the stream for it.
-    fn room(&self, listener: ListenerKey, request: &Request) -> Option<(ConnId, StreamId)> {
-        let needs_preface = self.needs_preface(listener, request.peer());
+    fn room(&self, backend: BackendKey, request: &Request) -> Option<(ConnId, StreamId)> {
+        let needs_preface = self.needs_preface(backend, request.peer());
         let upload = request.head().filter(|_| request.has_body());
-        let upload = upload.filter(|_| !self.sharing.at(listener).dial_failed);
-        self.established(listener, request.peer()).find_map(|(conn, http)| {
+        let upload = upload.filter(|_| !self.sharing.at(backend).dial_failed);
+        self.established(backend, request.peer()).find_map(|(conn, http)| {
             let stream = http.next_stream()?;
             let responds = !http.is_silent() && (!needs_preface || http.is_greeted());
             (responds && upload.is_none_or(|head| http.has_window_for(head)))
@@ -181,17 +178,17 @@ impl Http2 {
 
     /// Assigns waiting calls to connections with available streams, and dials a new connection if
     /// there are none.
-    fn serve_waiting(&mut self, cx: &mut Callers<'_>, listener: ListenerKey) {
+    fn serve_waiting(&mut self, cx: &mut Callers<'_>, backend: BackendKey) {
         // A call that waits for the preface on its client's connection must not delay other clients.
         let mut skipped = Vec::new();
-        while let Some(id) = self.sharing.at(listener).waiting.front().copied() {
+        while let Some(id) = self.sharing.at(backend).waiting.front().copied() {
             let Some(call) = cx.calls.get_mut(id) else {
-                self.sharing.at_mut(listener).waiting.pop_front();
+                self.sharing.at_mut(backend).waiting.pop_front();
                 continue;
             };
-            let room = self.room(listener, &call.request);
-            let greeting = room.is_none() && self.awaits_preface(listener, call.request.peer());
-            let sharing = self.sharing.at_mut(listener);
+            let room = self.room(backend, &call.request);
+            let greeting = room.is_none() && self.awaits_preface(backend, call.request.peer());
+            let sharing = self.sharing.at_mut(backend);
             if let Some((conn, stream)) = room
                 && let Some(shared) = self.conns.get_mut(conn)
             {
@@ -226,7 +223,7 @@ impl Http2 {
             }
         }
         for id in skipped.into_iter().rev() {
-            self.sharing.at_mut(listener).waiting.push_front(id);
+            self.sharing.at_mut(backend).waiting.push_front(id);
         }
     }
 
@@ -235,13 +232,13 @@ impl Http2 {
     fn fail_waiting(
         &mut self,
         cx: &mut Callers<'_>,
-        listener: ListenerKey,
+        backend: BackendKey,
         peer: Peer,
         reason: Reason,
     ) {
-        for id in core::mem::take(&mut self.sharing.at_mut(listener).waiting) {
+        for id in core::mem::take(&mut self.sharing.at_mut(backend).waiting) {
             if cx.calls.get_mut(id).is_none_or(|call| call.request.peer() != peer) {
-                self.sharing.at_mut(listener).waiting.push_back(id);
+                self.sharing.at_mut(backend).waiting.push_back(id);
                 continue;
             }
             if reason == Reason::BadResponse {
@@ -253,24 +250,24 @@ impl Http2 {
 
     /// Takes the next step toward a new connection, which is dialed for the call `id`.
     pub(super) fn dial(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, next: Next) {
-        let listener = route.listener;
+        let backend = route.backend;
         match next {
             Next::Wait => {}
             Next::Dial(conn, to) => {
                 let due = Some(cx.io.dial(conn, to, route.wire));
                 let peer = route.is_in_process().then_some(to);
                 let shared =
-                    Conn { listener, peer, http: None, calls: BTreeMap::new(), used: false, due };
+                    Conn { backend, peer, http: None, calls: BTreeMap::new(), used: false, due };
                 self.conns.insert(conn, Box::new(shared));
             }
             Next::Fail(fault) => {
                 // Fail only the calls for which no existing connection has a free stream. This
                 // cannot start another dial, because `dialer` still marks one as in progress.
-                let sharing = self.sharing.at_mut(listener);
+                let sharing = self.sharing.at_mut(backend);
                 sharing.waiting.push_front(id);
                 sharing.dial_failed = true;
-                self.serve_waiting(cx, listener);
-                let sharing = self.sharing.at_mut(listener);
+                self.serve_waiting(cx, backend);
+                let sharing = self.sharing.at_mut(backend);
                 (sharing.dialer, sharing.dial_failed) = (None, false);
                 for id in core::mem::take(&mut sharing.waiting) {
                     cx.unreachable(id, fault);
@@ -281,9 +278,9 @@ impl Http2 {
 
     /// Handles a call that no longer needs an HTTP/2 connection. If a connection was being dialed
     /// for that call, the next waiting call takes over the dial.
-    pub(super) fn stop_dialing(&mut self, cx: &mut Callers<'_>, listener: ListenerKey, id: CallId) {
-        if self.sharing.at_mut(listener).dialer.take_if(|dialer| *dialer == id).is_some() {
-            self.serve_waiting(cx, listener);
+    pub(super) fn stop_dialing(&mut self, cx: &mut Callers<'_>, backend: BackendKey, id: CallId) {
+        if self.sharing.at_mut(backend).dialer.take_if(|dialer| *dialer == id).is_some() {
+            self.serve_waiting(cx, backend);
         }
     }
 
@@ -294,9 +291,9 @@ impl Http2 {
         let http = Machine::new(cx.io.now(), Arc::clone(&self.limits)).with_scheme(scheme);
         shared.http = Some(http.with_unresponsive_timeout(self.unresponsive_timeout));
         shared.due = None;
-        let listener = shared.listener;
-        cx.listeners.set_reachable(listener);
-        let sharing = self.sharing.at_mut(listener);
+        let backend = shared.backend;
+        cx.listeners.set_reachable(backend);
+        let sharing = self.sharing.at_mut(backend);
         sharing.conns.entry(shared.peer).or_default().push(conn);
         // Any call can use the new connection, so the call that dialed it now waits for a stream
         // like the others.
@@ -307,7 +304,7 @@ impl Http2 {
             call.route.disconnect();
         }
         cx.io.mark(conn);
-        self.serve_waiting(cx, listener);
+        self.serve_waiting(cx, backend);
     }
 
     /// Handles a failed dial or an I/O error.
@@ -325,15 +322,15 @@ impl Http2 {
     /// Closes a connection without calls. If it was still being dialed, tries the next address.
     pub(super) fn abandon(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
         let dialing = self.conns.get(conn).filter(|shared| shared.is_dialing());
-        let dialer = dialing.and_then(|shared| self.sharing.at(shared.listener).dialer);
-        let listener = self.conns.get(conn).map(|shared| shared.listener);
+        let dialer = dialing.and_then(|shared| self.sharing.at(shared.backend).dialer);
+        let backend = self.conns.get(conn).map(|shared| shared.backend);
         self.close(cx.io, conn);
         if let Some((id, call)) = dialer.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
             let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
             self.dial(cx, id, route, next);
-        } else if let Some(listener) = listener {
+        } else if let Some(backend) = backend {
             // Calls may have been waiting for the connection's preface.
-            self.serve_waiting(cx, listener);
+            self.serve_waiting(cx, backend);
         }
     }
 
@@ -343,7 +340,7 @@ impl Http2 {
     }
 
     fn handle_actions(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
-        let Some(listener) = self.conns.get(conn).map(|shared| shared.listener) else { return };
+        let Some(backend) = self.conns.get(conn).map(|shared| shared.backend) else { return };
         while let Some(shared) = self.conns.get_mut(conn)
             && let Some(http) = &mut shared.http
         {
@@ -351,7 +348,7 @@ impl Http2 {
             match http.poll() {
                 Some(client::Action::Response { stream, head, end }) => {
                     // A service that was frozen can recover on its old connection.
-                    cx.listeners.set_reachable(listener);
+                    cx.listeners.set_reachable(backend);
                     call(stream).map(|id| cx.response(id, head, end));
                 }
                 Some(client::Action::Data { stream, bytes, end }) => {
@@ -386,7 +383,7 @@ impl Http2 {
                         cx.report_defect(id, Defect::for_response(cause));
                     }
                     if cx.fail(id, reason, may_retry, started) {
-                        self.connect(cx, listener, id);
+                        self.connect(cx, backend, id);
                     }
                 }
                 Some(client::Action::Finish) => cx.io.push(Action::Finish(conn)),
@@ -394,10 +391,10 @@ impl Http2 {
                     // Do not count a timeout as a connection that closed unused: the service may
                     // just be slow to send its HTTP/2 preface.
                     let is_late = matches!(reason, Reason::UpstreamTimeout | Reason::IdleTimeout);
-                    let sharing = self.sharing.at_mut(listener);
+                    let sharing = self.sharing.at_mut(backend);
                     if shared.peer.is_some() && !is_late && !http.is_greeted() {
                         let peer = shared.peer;
-                        self.fail_waiting(cx, listener, peer, reason);
+                        self.fail_waiting(cx, backend, peer, reason);
                     } else if !shared.used && !is_late && !sharing.waiting.is_empty() {
                         sharing.unused_closes += 1;
                     }
@@ -418,14 +415,14 @@ impl Http2 {
                 }
             }
         }
-        self.serve_waiting(cx, listener);
+        self.serve_waiting(cx, backend);
     }
 
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) {
         let Some(shared) = self.conns.remove(conn) else { return };
         let idle = shared.http.as_ref().is_some_and(|http| http.is_idle() && !http.is_leaving());
         io.close(conn, idle, shared.was_cut());
-        let all = &mut self.sharing.at_mut(shared.listener).conns;
+        let all = &mut self.sharing.at_mut(shared.backend).conns;
         if let Some(conns) = all.get_mut(&shared.peer) {
             conns.retain(|other| *other != conn);
             if conns.is_empty() {

@@ -50,6 +50,7 @@ mod tcp;
 
 pub(super) use route::Route;
 
+use super::backends::BackendKey;
 use super::calls::{CallId, Callers};
 use super::capture::Direction;
 use super::io::{Change, Connection, Io};
@@ -85,18 +86,18 @@ impl Services {
         Self { http1: Http1::new(limits), http2, tcp: Tcp::new(options.resume_timeout) }
     }
 
-    pub(super) fn add(&mut self, listener: ListenerKey) {
-        self.http1.add(listener);
-        self.http2.add(listener);
+    pub(super) fn add(&mut self, backend: BackendKey) {
+        self.http1.add(backend);
+        self.http2.add(backend);
     }
 
-    /// Closes the connections of a listener that has no calls, and forgets the listener.
-    pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
-        self.http1.remove(io, listener);
-        self.http2.remove(io, listener);
+    /// Closes the connections of a backend that has no calls, and forgets the backend.
+    pub(super) fn remove(&mut self, io: &mut Io, backend: BackendKey) {
+        self.http1.remove(io, backend);
+        self.http2.remove(io, backend);
     }
 
-    /// Forgets a service that no listener uses any more.
+    /// Forgets a service that no backend uses any more.
     pub(super) fn remove_pool(&mut self, service: NameId) {
         self.http1.remove_pool(service);
     }
@@ -184,7 +185,7 @@ impl Services {
         // A call on a pooled connection needs no addresses, but the agent must notice a change.
         cx.io.touch(route.service);
         if route.http2 {
-            self.http2.connect(cx, route.listener, id);
+            self.http2.connect(cx, route.backend, id);
         } else if route.tcp {
             self.tcp.connect(cx, id);
         } else {
@@ -292,7 +293,7 @@ impl Services {
             }
         }
         if route.http2 {
-            self.http2.stop_dialing(cx, route.listener, id);
+            self.http2.stop_dialing(cx, route.backend, id);
         }
     }
 }

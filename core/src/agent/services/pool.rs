@@ -7,8 +7,8 @@
 
 use super::backlog::Backlog;
 use super::persistence::{Persistence, SLOW_CLOSE};
+use crate::agent::backends::BackendKey;
 use crate::agent::calls::Request;
-use crate::agent::listeners::ListenerKey;
 use crate::head::{Fields, elements};
 use crate::id::ConnId;
 use crate::limits::Limits;
@@ -29,7 +29,7 @@ pub(super) struct Pool {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Idle {
     pub(super) conn: ConnId,
-    pub(super) listener: ListenerKey,
+    pub(super) backend: BackendKey,
     /// The ID of the only client connection that may use this connection, if the client used
     /// connection-bound authentication such as NTLM.
     pub(super) client: Option<u64>,
@@ -48,15 +48,15 @@ impl Pool {
     }
 
     /// Removes and returns the most recently used idle connection that the call can safely reuse.
-    /// The connection must belong to the call's listener and be bound to the same client, if any.
+    /// The connection must belong to the call's backend and be bound to the same client, if any.
     pub(super) fn take(
         &mut self,
         now: Instant,
-        listener: ListenerKey,
+        backend: BackendKey,
         request: &Request,
         seen: &mut Persistence,
     ) -> Option<ConnId> {
-        let mut own = self.idle.iter().enumerate().filter(|(_, idle)| idle.listener == listener);
+        let mut own = self.idle.iter().enumerate().filter(|(_, idle)| idle.backend == backend);
         let fits = |idle: &Idle| idle.client == request.client() && idle.peer == request.peer();
         let (place, &Idle { conn, since, .. }) = own.clone().rfind(|(_, idle)| fits(idle))?;
         seen.survived(now.since(own.next()?.1.since));

@@ -1,5 +1,6 @@
 //! Finds an address at which a call's service accepts a connection.
 
+use crate::agent::backends::{Backend, BackendKey};
 use crate::agent::calls::CallId;
 use crate::agent::in_process::InProcess;
 use crate::agent::io::Io;
@@ -14,6 +15,7 @@ use core::net::SocketAddr;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Route {
     pub(crate) listener: ListenerKey,
+    pub(crate) backend: BackendKey,
     pub(crate) http2: bool,
     pub(super) tcp: bool,
     pub(super) service: NameId,
@@ -47,11 +49,12 @@ pub(super) enum Next {
 
 impl Route {
     /// Creates the route of a new call. `http2` is the transport if the call uses HTTP/2.
-    pub(crate) fn new(key: ListenerKey, listener: &Listener, http2: Option<Wire>) -> Self {
-        let wire = listener.in_process.or(http2).unwrap_or(listener.wire);
+    pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Wire>) -> Self {
+        let wire = backend.in_process.or(http2).unwrap_or(backend.wire);
         let path = Path::Resolving { stale: None };
         let (http2, tcp) = (http2.is_some(), listener.tcp.is_some());
-        Self { listener: key, http2, tcp, service: listener.service, wire, path }
+        let Backend { key, service, .. } = *backend;
+        Self { listener: key.listener, backend: key, http2, tcp, service, wire, path }
     }
 
     /// Returns the call's connection, if it is open.

@@ -278,7 +278,7 @@ impl Conn {
         else {
             return debug_assert!(false, "a dial ends with its call");
         };
-        cx.listeners.set_reachable(route.listener);
+        cx.listeners.set_reachable(route.backend);
         let version = cx.listeners.get(route.listener).tcp.and_then(|tcp| tcp.proxy_protocol);
         let Some(call) = cx.calls.get_mut(id) else { return };
         call.route.path = Path::Open { conn, stream: 0 };

@@ -66,7 +66,7 @@ impl Group {
             endpoint: listener.endpoint.clone(),
             tcp: listener.tcp,
             unsupported_left: Some(UNSUPPORTED_RETRIES),
-            service: listener.name.clone(),
+            service: listener.backend.name.clone(),
             state: State::Active,
             was_online: false,
             outage: CurrentOutage::default(),

@@ -1,0 +1,177 @@
+//! A backend is one service of a listener, with the settings for passing requests to it. Each
+//! listener has a default backend, and one more for each of its path routes.
+
+use super::calls::Findings;
+use super::in_process::InProcess;
+use super::io::Io;
+use super::listeners::ListenerKey;
+use super::names::NameId;
+use super::options::{BackendOptions, ForwardedHost};
+use super::settings::{self, HostHeader, Protocol};
+use crate::head::Fields;
+use crate::host::Wire;
+use crate::http1::rules;
+use crate::http2;
+use crate::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::routing::EndpointId;
+use alloc::string::String;
+use core::time::Duration;
+
+/// Identifies a backend within the agent. A key is never reused.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) struct BackendKey {
+    pub(super) listener: ListenerKey,
+    slot: ConnId,
+}
+
+/// Issues the keys of backends.
+#[derive(Debug)]
+pub(super) struct BackendKeys(ConnIds);
+
+impl BackendKeys {
+    pub(super) const fn new() -> Self {
+        Self(ConnIds::new(Side::Dialed))
+    }
+
+    pub(super) fn issue(&mut self, listener: ListenerKey) -> BackendKey {
+        BackendKey { listener, slot: self.0.issue() }
+    }
+
+    pub(super) fn release(&mut self, key: BackendKey) {
+        self.0.release(key.slot);
+    }
+}
+
+/// The state that one part of the agent keeps for each backend. A lookup is an index operation.
+#[derive(Debug)]
+pub(super) struct PerBackend<T>(ConnMap<T>);
+
+impl<T> PerBackend<T> {
+    pub(super) const fn new() -> Self {
+        Self(ConnMap::new())
+    }
+
+    pub(super) fn insert(&mut self, key: BackendKey, value: T) {
+        self.0.insert(key.slot, value);
+    }
+
+    pub(super) fn remove(&mut self, key: BackendKey) -> T {
+        self.0.remove(key.slot).expect("a backend is removed once")
+    }
+
+    pub(super) fn at(&self, key: BackendKey) -> &T {
+        self.0.get(key.slot).expect(OUTLIVES)
+    }
+
+    pub(super) fn at_mut(&mut self, key: BackendKey) -> &mut T {
+        self.0.get_mut(key.slot).expect(OUTLIVES)
+    }
+}
+
+/// A service, and how requests are passed to it.
+#[derive(Debug)]
+pub(super) struct Backend {
+    pub(super) key: BackendKey,
+    pub(super) endpoint: EndpointId,
+    /// The service's entry in the DNS cache.
+    pub(super) service: NameId,
+    /// The transport for HTTP/1 connections to the service.
+    pub(super) wire: Wire,
+    /// The transport for all connections to the service, if it runs in this process.
+    pub(super) in_process: Option<Wire>,
+    /// The HTTP version to use with the service.
+    protocol: Protocol,
+    /// The value that replaces the `Host` header, or `None` to keep the client's.
+    pub(super) host: Option<String>,
+    /// The service's host and port, used for requests without a `Host` header.
+    pub(super) authority: String,
+    /// The service's display name.
+    pub(super) name: String,
+    pub(super) forwarded_host: ForwardedHost,
+    /// How long after its arrival a call keeps trying to connect to the service.
+    pub(super) retry_for: Duration,
+    /// Whether the last attempt to connect to the service failed.
+    pub(super) unreachable: bool,
+    pub(super) findings: Findings,
+}
+
+impl Backend {
+    /// Creates a backend and its entry in the DNS cache, which the caller must release later.
+    pub(super) fn open(
+        io: &mut Io,
+        key: BackendKey,
+        endpoint: &EndpointId,
+        options: &BackendOptions,
+        name: String,
+    ) -> Self {
+        let service = match &options.in_process {
+            // The entry only identifies the service's pool. An IP address causes no lookups.
+            Some(service) => io.names.add("0.0.0.0", service.index),
+            None => io.names.add(&options.service.host, options.service.port),
+        };
+        Self::new(key, endpoint, service, options, name)
+    }
+
+    fn new(
+        key: BackendKey,
+        endpoint: &EndpointId,
+        service: NameId,
+        options: &BackendOptions,
+        name: String,
+    ) -> Self {
+        let BackendOptions { wire, forwarded_host, retry_for, .. } = *options;
+        let usual = if wire == Wire::Plain { Protocol::Auto(wire) } else { Protocol::Http1 };
+        let authority = settings::authority(&options.service.host, options.service.port, wire);
+        let host = match &options.host_header {
+            HostHeader::Keep if forwarded_host == ForwardedHost::Public => None,
+            HostHeader::Keep | HostHeader::Rewrite => Some(authority.clone()),
+            HostHeader::Value(value) => Some(value.clone()),
+        };
+        Self {
+            key,
+            endpoint: endpoint.clone(),
+            service,
+            wire,
+            in_process: options.in_process.as_ref().map(InProcess::wire),
+            protocol: options.protocol.unwrap_or(usual),
+            host,
+            authority,
+            name,
+            forwarded_host,
+            retry_for,
+            unreachable: false,
+            findings: Findings::default(),
+        }
+    }
+
+    /// Returns this backend with new options, unless its connections are invalid for them.
+    pub(super) fn updated(&self, options: &BackendOptions, name: String) -> Option<Self> {
+        let new = Self::new(self.key, &self.endpoint, self.service, options, name);
+        let transport = |it: &Self| (it.wire, it.in_process, it.protocol);
+        let is_compatible = self.name == new.name && transport(self) == transport(&new);
+        is_compatible.then_some(Self { unreachable: self.unreachable, ..new })
+    }
+
+    /// Returns the transport to use if a request with these headers goes to the service over
+    /// HTTP/2. Upgrades and requests with connection-bound authentication always use HTTP/1,
+    /// because they need a dedicated connection.
+    pub(super) fn http2(&self, fields: &Fields, upgrade: bool) -> Option<Wire> {
+        let alone = upgrade || fields.get(rules::CONNECTION).is_some();
+        let wire = match self.protocol {
+            Protocol::Http2(wire) => Some(wire),
+            Protocol::Auto(wire) => Some(wire).filter(|_| http2::is_grpc(fields)),
+            Protocol::Http1 => None,
+        };
+        wire.filter(|_| !alone)
+    }
+
+    /// Returns the scheme and authority at which another program can reach the service, unless the
+    /// service runs in this process.
+    pub(super) fn origin(&self) -> Option<String> {
+        let scheme = if self.wire == Wire::Plain { "http" } else { "https" };
+        self.in_process.is_none().then(|| alloc::format!("{scheme}://{}", self.authority))
+    }
+}
+
+/// The invariant that makes the lookup of a stored key succeed.
+pub(super) const OUTLIVES: &str = "a backend outlives its connections and calls";

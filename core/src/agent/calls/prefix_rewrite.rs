@@ -1,0 +1,111 @@
+//! Removes a route's prefix from a request, and adds it to the paths in the response headers.
+
+use super::host_rewrite::{bare, split_url};
+use crate::endpoints::prefix::PathPrefix;
+use crate::head::{RequestHead, ResponseHead};
+use crate::http1::rules::is;
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+/// The mapping between the paths that the client uses and those of the service.
+#[derive(Debug)]
+pub(super) struct PrefixRewrite {
+    prefix: PathPrefix,
+    /// The value of `X-Forwarded-Prefix`: the prefix, after that of a trusted proxy.
+    forwarded: Vec<u8>,
+    /// The host and port that the client requested.
+    host: Vec<u8>,
+    /// The path of the request without the prefix, which is empty for the prefix itself.
+    rest: Vec<u8>,
+}
+
+impl PrefixRewrite {
+    /// Creates the mapping for a request whose `Host` has not been rewritten yet.
+    pub(super) fn new(prefix: &PathPrefix, head: &RequestHead) -> Box<Self> {
+        let fields = &head.fields;
+        let host = fields.get("x-forwarded-host").or_else(|| fields.get("host"));
+        // A node removes this header unless a trusted proxy has sent it.
+        let outer = fields.only("x-forwarded-prefix").filter(|outer| outer.starts_with(b"/"));
+        let outer = outer.map_or(&[][..], |outer| outer.strip_suffix(b"/").unwrap_or(outer));
+        Box::new(Self {
+            prefix: prefix.clone(),
+            forwarded: [outer, prefix.as_str().as_bytes()].concat(),
+            host: host.unwrap_or_default().to_vec(),
+            rest: path(prefix.split(origin_form(head)).1).to_vec(),
+        })
+    }
+
+    /// Removes the prefix from the target, and sets `X-Forwarded-Prefix`.
+    pub(super) fn request(&self, head: &mut RequestHead) {
+        let rest = self.prefix.split(origin_form(head)).1;
+        let slash: &[u8] = if rest.starts_with(b"/") { b"" } else { b"/" };
+        let target = [slash, rest].concat();
+        head.set_target(&target);
+        head.fields.set(b"X-Forwarded-Prefix", &self.forwarded);
+    }
+
+    /// Adds the prefix to redirects and to the paths of cookies.
+    pub(super) fn response(&self, head: &mut ResponseHead) {
+        head.fields.rewrite(|name, value| {
+            if is(name, b"set-cookie") {
+                self.cookie(value)
+            } else {
+                (is(name, b"location") || is(name, b"content-location")).then(|| self.url(value))?
+            }
+        });
+    }
+
+    /// Returns a URL of the service with the prefix, or `None` if the URL needs no change.
+    fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
+        let prefix = self.prefix.as_str().as_bytes();
+        let target = match split_url(url) {
+            Some((_, host, target)) => is(bare(host), bare(&self.host)).then_some(target)?,
+            None if url.starts_with(b"/") => url,
+            None => {
+                // A client at `/api` would resolve a relative path against `/` instead of `/api/`.
+                let first = path(url).split(|byte| *byte == b'/').next()?;
+                let escapes = self.rest.is_empty() && !first.is_empty() && !first.contains(&b':');
+                return escapes.then(|| [prefix, b"/", url].concat());
+            }
+        };
+        // This is the redirect from `/api/api` to `/api/api/`, which only seems to have the prefix.
+        let adds_slash = path(target).strip_suffix(b"/") == Some(self.rest.as_slice());
+        let origin = url.strip_suffix(target)?;
+        (adds_slash || !self.has_prefix(path(target))).then(|| [origin, prefix, target].concat())
+    }
+
+    /// Adds the prefix to a cookie's `Path` attribute. A cookie for `/` stays visible to all
+    /// routes, because a frontend often reads the cookies of its API.
+    fn cookie(&self, value: &[u8]) -> Option<Vec<u8>> {
+        let mut parts: Vec<&[u8]> = value.split(|byte| *byte == b';').collect();
+        let (part, path) = parts.iter_mut().skip(1).rev().find_map(|part| {
+            let attribute: &[u8] = part;
+            let mut pair = attribute.splitn(2, |byte| *byte == b'=').map(<[u8]>::trim_ascii);
+            let (name, path) = (pair.next()?, pair.next()?);
+            is(name, b"path").then_some((part, path))
+        })?;
+        if !matches!(path, [b'/', _, ..]) || self.has_prefix(path) {
+            return None;
+        }
+        let attribute = [b" Path=", self.prefix.as_str().as_bytes(), path].concat();
+        *part = &attribute;
+        Some(parts.join(&b';'))
+    }
+
+    /// Returns `true` if the service has added the prefix itself, as `X-Forwarded-Prefix` asks.
+    fn has_prefix(&self, path: &[u8]) -> bool {
+        [self.prefix.as_str().as_bytes(), self.forwarded.as_slice()].into_iter().any(|prefix| {
+            path.strip_prefix(prefix).is_some_and(|rest| matches!(rest, [] | [b'/', ..]))
+        })
+    }
+}
+
+/// Returns the path and the query of a request.
+fn origin_form(head: &RequestHead) -> &[u8] {
+    head.absolute().ok().flatten().map_or(head.target(), |absolute| absolute.origin)
+}
+
+/// Removes the query and the fragment.
+fn path(target: &[u8]) -> &[u8] {
+    target.split(|byte| b"?#".contains(byte)).next().unwrap_or_default()
+}

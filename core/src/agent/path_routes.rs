@@ -1,0 +1,110 @@
+//! The path routes of a listener, which send some of its requests to other backends
+//! (`spec/agent.md`).
+
+use super::backends::{Backend, BackendKey, BackendKeys};
+use super::io::Io;
+use super::listeners::ListenerKey;
+use super::options::RouteOptions;
+use crate::endpoints::prefix::PathPrefix;
+use crate::endpoints::{normalize_path, path_of};
+use crate::head::RequestHead;
+use crate::reason::Reason;
+use crate::routing::EndpointId;
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+use core::mem;
+
+/// The routes of one listener.
+#[derive(Default, Debug)]
+pub(super) struct PathRoutes {
+    /// The current routes, with the longest prefix first.
+    routes: Vec<PathRoute>,
+    /// The backends of removed routes, which may still have calls.
+    retired: Vec<Backend>,
+}
+
+/// A path prefix and the backend that serves it.
+#[derive(Debug)]
+pub(super) struct PathRoute {
+    pub(super) prefix: PathPrefix,
+    pub(super) strip_prefix: bool,
+    pub(super) backend: Backend,
+}
+
+impl PathRoutes {
+    /// Replaces the routes, and returns the keys of the new backends. A route keeps its backend,
+    /// and so its connections, if they are valid for its new options.
+    pub(super) fn set(
+        &mut self,
+        io: &mut Io,
+        keys: &mut BackendKeys,
+        (listener, endpoint): (ListenerKey, &EndpointId),
+        wanted: &[RouteOptions],
+    ) -> Vec<BackendKey> {
+        let (mut old, mut added) = (mem::take(&mut self.routes), Vec::new());
+        for RouteOptions { prefix, strip_prefix, backend: options } in wanted {
+            let same = old.iter().position(|route| route.prefix == *prefix);
+            let same = same.map(|at| old.swap_remove(at).backend);
+            let kept = same.as_ref().and_then(|it| it.updated(options, options.name()));
+            let backend = kept.unwrap_or_else(|| {
+                self.retired.extend(same);
+                let key = keys.issue(listener);
+                added.push(key);
+                Backend::open(io, key, endpoint, options, options.name())
+            });
+            let (prefix, strip_prefix) = (prefix.clone(), *strip_prefix);
+            self.routes.push(PathRoute { prefix, strip_prefix, backend });
+        }
+        self.routes.sort_by_key(|route| Reverse(route.prefix.segments()));
+        self.retired.extend(old.into_iter().map(|route| route.backend));
+        added
+    }
+
+    /// Removes and returns the backends of removed routes, except those that are still in use.
+    pub(super) fn take_retired(&mut self, is_used: impl Fn(BackendKey) -> bool) -> Vec<Backend> {
+        self.retired.extract_if(.., |backend| !is_used(backend.key)).collect()
+    }
+
+    /// Returns all backends, including those of removed routes.
+    pub(super) fn into_backends(self) -> impl Iterator<Item = Backend> {
+        self.routes.into_iter().map(|route| route.backend).chain(self.retired)
+    }
+
+    /// Returns the route of a request, or `None` if the default backend serves the request.
+    ///
+    /// Fails for a path that a service could interpret as having another prefix.
+    #[inline]
+    pub(super) fn select(&self, head: &RequestHead) -> Result<Option<&PathRoute>, Reason> {
+        if self.routes.is_empty() {
+            return Ok(None);
+        }
+        let Some(path) = path_of(head) else { return Ok(None) };
+        let path = normalize_path(path).ok_or(Reason::BadRequest)?;
+        Ok(self.routes.iter().find(|route| route.prefix.covers(&path)))
+    }
+
+    /// Returns the backend of the route from which a service has received a request, whose path may
+    /// lack the prefix.
+    pub(super) fn taken_by(&self, head: &RequestHead) -> Option<&Backend> {
+        let stripped = head.fields.get("x-forwarded-prefix").unwrap_or_default();
+        let has_stripped = |route: &&PathRoute| {
+            route.strip_prefix && stripped.ends_with(route.prefix.as_str().as_bytes())
+        };
+        let route = self.routes.iter().find(has_stripped).or_else(|| self.select(head).ok()?)?;
+        Some(&route.backend)
+    }
+
+    /// Iterates over the backends of the current routes.
+    pub(super) fn backends(&self) -> impl Iterator<Item = &Backend> {
+        self.routes.iter().map(|route| &route.backend)
+    }
+
+    pub(super) fn find(&self, key: BackendKey) -> Option<&Backend> {
+        self.backends().chain(&self.retired).find(|backend| backend.key == key)
+    }
+
+    pub(super) fn find_mut(&mut self, key: BackendKey) -> Option<&mut Backend> {
+        let current = self.routes.iter_mut().map(|route| &mut route.backend);
+        current.chain(&mut self.retired).find(|backend| backend.key == key)
+    }
+}

@@ -1,0 +1,73 @@
+//! Path prefixes of whole segments, which select the routes of a listener (`spec/agent.md`).
+
+use super::paths::normalize;
+use alloc::string::{String, ToString as _};
+use alloc::vec::Vec;
+use core::fmt;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+
+/// One or more whole segments at the start of a path, such as `/api/v1`. Two prefixes are equal if
+/// they match the same paths.
+#[derive(Clone, Debug)]
+pub struct PathPrefix {
+    /// The prefix as it appears in a URL.
+    text: String,
+    /// The prefix in the form in which access rules compare paths.
+    normalized: Vec<u8>,
+}
+
+impl PathPrefix {
+    /// Parses a prefix without a trailing slash. Returns `None` if it has an empty segment, a
+    /// character with a special meaning in URLs or patterns, or is ambiguous or too long.
+    pub fn parse(text: &str) -> Option<Self> {
+        let is_plain = |segment: &str| !segment.is_empty() && !segment.contains(SPECIAL);
+        let is_valid = text.strip_prefix('/')?.split('/').all(is_plain);
+        let text = utf8_percent_encode(text, ESCAPED).to_string();
+        let normalized = normalize(text.as_bytes())?;
+        (is_valid && text.len() <= PREFIX_MAX_BYTES).then_some(Self { text, normalized })
+    }
+
+    /// Returns the prefix as it appears in a URL, which is visible ASCII.
+    pub fn as_str(&self) -> &str {
+        &self.text
+    }
+
+    /// Returns the number of segments.
+    pub fn segments(&self) -> usize {
+        self.text.matches('/').count()
+    }
+
+    /// Splits a path and its query after as many segments as the prefix has. Percent-encoding never
+    /// changes the number of segments, so this removes every spelling of the prefix.
+    pub fn split<'a>(&self, target: &'a [u8]) -> (&'a [u8], &'a [u8]) {
+        let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
+        let end = memchr::memchr_iter(b'/', path).nth(self.segments()).unwrap_or(path.len());
+        target.split_at(end)
+    }
+
+    /// Returns `true` if a normalized path is the prefix itself or below it.
+    pub(crate) fn covers(&self, path: &[u8]) -> bool {
+        path.strip_prefix(&*self.normalized).is_some_and(|rest| matches!(rest, [] | [b'/', ..]))
+    }
+}
+
+impl PartialEq for PathPrefix {
+    fn eq(&self, other: &Self) -> bool {
+        self.normalized == other.normalized
+    }
+}
+
+impl Eq for PathPrefix {}
+
+impl fmt::Display for PathPrefix {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// The characters that would end a path, or that suggest a pattern.
+const SPECIAL: [char; 7] = ['*', '?', '#', ';', '\\', '{', '}'];
+/// The ASCII characters that browsers escape in a path.
+const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+/// The maximum length of a prefix, which a response can repeat in many headers.
+const PREFIX_MAX_BYTES: usize = 256;
