@@ -13,6 +13,8 @@ use std::path::PathBuf;
 pico_sim::once!(
     files_index_pages_and_listings_are_served,
     hidden_special_and_outside_files_are_not_served,
+    pages_need_no_extension_and_missing_files_get_the_404_page,
+    single_page_app_gets_its_index_for_pages_but_not_for_assets,
     a_stalled_download_blocks_nothing_and_a_truncated_file_fails,
     config_reload_adds_a_password_protected_folder,
     invalid_folder_path_or_option_is_an_error,
@@ -28,13 +30,17 @@ struct Site {
 
 impl Site {
     fn start(on: &Runtime, files: &[(&str, &str)]) -> Self {
+        Self::with(on, files, &[])
+    }
+
+    fn with(on: &Runtime, files: &[(&str, &str)], flags: &[&str]) -> Self {
         let (server, parent) = (Server::start(on, &[]), Folder::new());
         let root = PathBuf::from(parent.write("secret", "secret")).with_file_name("public");
         for (name, text) in files {
             fs::create_dir_all(root.join(name).parent().unwrap()).unwrap();
             fs::write(root.join(name), text).unwrap();
         }
-        let agent = Agent::start(on, &server, "a", root.to_str().unwrap());
+        let agent = Agent::with(on, server.upstream, "a", root.to_str().unwrap(), flags);
         Self { server, root, _agent: agent, _parent: parent }
     }
 
@@ -107,6 +113,63 @@ fn hidden_special_and_outside_files_are_not_served(on: &'static Runtime) {
     let listing = site.ask("GET", "/", "").text();
     let listed = listing.split("<a href=\"").skip(1).filter_map(|rest| rest.split('"').next());
     assert_eq!(listed.collect::<Vec<_>>(), ["d/", "alias"]);
+}
+
+fn pages_need_no_extension_and_missing_files_get_the_404_page(on: &'static Runtime) {
+    let names = "404.html about.html blog.html blog/first.html shop.html shop/index.html v1.2.html \
+        .env.html .well-known/security.txt .well-known/.env blog/.well-known/a";
+    let site = Site::start(on, &names.split(' ').map(|name| (name, name)).collect::<Vec<_>>());
+    symlink("../secret", site.root.join("out.html")).unwrap();
+    for (target, file) in [
+        ("/about?a", "about.html"),
+        ("/blog", "blog.html"),
+        ("/blog/first", "blog/first.html"),
+        ("/shop/", "shop/index.html"),
+        ("/v1.2", "v1.2.html"),
+        ("/.well-known/security.txt", ".well-known/security.txt"),
+    ] {
+        let response = site.ask("GET", target, "");
+        assert_eq!((response.status, &*response.text()), (200, file), "{target}");
+    }
+    assert_eq!(site.ask("GET", "/shop", "").head.get("location"), Some("/shop/"));
+    let html = Some("text/html; charset=utf-8");
+    assert_eq!(site.ask("HEAD", "/about", "").head.get("content-type"), html);
+    let missing = "/missing /about/ /out /.env /.well-known/.env /blog/.well-known/a \
+        /.well-known/../about";
+    for target in missing.split(' ') {
+        let response = site.ask("GET", target, "range: bytes=0-1\r\nif-none-match: *\r\n");
+        assert_eq!((response.status, &*response.text()), (404, "404.html"), "{target}");
+        assert_eq!(response.head.get("content-type"), html);
+    }
+}
+
+fn single_page_app_gets_its_index_for_pages_but_not_for_assets(on: &'static Runtime) {
+    let files = [("index.html", "app"), ("assets/app.js", "js"), ("about.html", "about")];
+    let site = Site::with(on, &files, &["--spa"]);
+    let (browser, any) = ("accept: text/html,*/*;q=0.8\r\n", "accept: */*\r\n");
+    let missing = "404 Not Found\n";
+    for (target, headers, text) in [
+        ("/settings/profile?a.js", browser, "app"),
+        ("/users/ann.lee", browser, "app"),
+        ("/assets", browser, "app"),
+        ("/assets/", browser, "app"),
+        ("/settings", any, "app"),
+        ("/settings", "", "app"),
+        ("/about", browser, "about"),
+        ("/assets/app.js", any, "js"),
+        ("/assets/old.js", any, missing),
+        ("/assets/old.JS", browser, missing),
+        ("/model.glb", any, missing),
+        ("/avatar", "accept: image/webp,*/*\r\n", missing),
+        ("/api/users", "accept: application/json, */*\r\n", missing),
+        ("/api/users", "accept: */*\r\nsec-fetch-dest: empty\r\n", missing),
+        ("/.env", browser, missing),
+        ("/.well-known/openid-configuration", browser, missing),
+    ] {
+        let response = site.ask("GET", target, headers);
+        assert_eq!(response.text(), text, "{target} {headers}");
+        assert_eq!(response.status, if text == missing { 404 } else { 200 });
+    }
 }
 
 fn a_stalled_download_blocks_nothing_and_a_truncated_file_fails(on: &'static Runtime) {

@@ -51,6 +51,7 @@ mod reconnect_storm;
 mod redirect;
 mod retry;
 mod revoke;
+mod routes;
 mod shortcuts;
 mod signals;
 mod silent_tunnels;

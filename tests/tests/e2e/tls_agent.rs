@@ -16,6 +16,7 @@ pico_sim::on_each_pair!(agent_connects_to_the_server_and_the_service_over_tls);
 pico_sim::once!(
     clients_and_agents_share_one_port,
     a_fixed_host_header_is_the_default_for_sni,
+    route_leads_to_an_https_service,
     a_service_may_close_without_close_notify_unless_the_body_is_incomplete,
     agent_reports_why_a_certificate_is_untrusted,
     self_signed_certificate_needs_explicit_trust_and_a_matching_host_name,
@@ -105,6 +106,19 @@ fn agent_connects_to_the_server_and_the_service_over_tls(on: Pair) {
         let got = server.client().call("GET", "/", "a", "");
         assert_eq!((got.status, got.text()), (200, "by TLS".to_owned()));
     }
+}
+
+fn route_leads_to_an_https_service(on: Pair) {
+    let (ca, web) = (Authority::new("a route's"), Service::start("web"));
+    let (server, roots) = (server(on, "route", &ca), file(on, "route-roots", &ca.pem));
+    let route =
+        format!("/api=https://localhost:{}", https_service(&ca.issue(&["localhost"])).port());
+    let more =
+        ["--connect.tls.root-cas", &roots, "--service.tls.root-cas", &roots, "--route", &route];
+    let mut agent = agent(on, &web.target(), &server, &more);
+    wait_for(&mut agent, &["Status", "online"]);
+    let texts = ["/", "/api"].map(|target| server.client().call("GET", target, "a", "").text());
+    assert_eq!(texts, ["web", "by TLS"]);
 }
 
 fn a_fixed_host_header_is_the_default_for_sni(on: Pair) {

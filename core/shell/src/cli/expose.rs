@@ -100,10 +100,15 @@ fn single(protocol: &'static str, form: Form) -> Command {
         .env("PICO_BASIC_AUTH")
         .hide_env_values(true);
     let private = flag(PRIVATE, "Allow only clients that are logged in as the same user");
+    let route = option(ROUTE, "PATH=SERVICE", "Send a path to another service, as in /api=8000")
+        .long_help(ROUTE_HELP)
+        .action(ArgAction::Append);
+    let spa = flag(SPA, "Serve a folder's index.html for the pages of a single-page app");
     Command::new(protocol)
         .allow_missing_positional(true)
         .args([endpoint, service])
         .args((protocol == HTTP).then_some(basic_auth))
+        .args([route, spa].into_iter().filter(|_| protocol == HTTP))
         .args((protocol == TCP).then_some(private))
         .args(options())
 }
@@ -193,11 +198,17 @@ fn settings(name: &str, form: Form, matches: &ArgMatches) -> Result<(Agent, Show
         }
         agent.set_private();
     }
+    for route in matches.try_get_many::<String>(ROUTE).ok().flatten().unwrap_or_default() {
+        agent.add_route_flag(route)?;
+    }
     match named {
         Some(Exposed::Http(listener, tls)) => agent.set_only_listener(listener, tls)?,
         Some(Exposed::Tcp(listener)) => agent.set_only_tcp_listener(listener)?,
         Some(Exposed::Folder(listener, folder)) => agent.set_only_folder(listener, folder)?,
         None => {}
+    }
+    if matches!(matches.try_get_one::<bool>(SPA), Ok(Some(true))) {
+        agent.set_spa()?;
     }
     let show = match (matches.get_flag(QUIET), matches.get_flag(JSON)) {
         (true, _) => Show::Nothing,
@@ -251,6 +262,14 @@ const ENDPOINT: &str = "endpoint";
 const JSON: &str = "json";
 const PRIVATE: &str = "private";
 const QUIET: &str = "quiet";
+const ROUTE: &str = "route";
+const SPA: &str = "spa";
+
+const ROUTE_HELP: &str = "\
+Send a path and everything below it to another service or to a folder, as in /api=8000. Options \
+follow after commas: strip-prefix removes the path before forwarding, and spa serves a folder as a \
+single-page app
+[repeatable]";
 
 const SHORT_NOTES: &str = "\
 Connects to the server of the current profile (see pico login), unless connect.url is set. The
@@ -264,6 +283,7 @@ Examples:
   pico http 3000
   pico http 3000 --name shop --basic-auth guest:s3cret
   pico http ./public
+  pico http 5173 --route /api=8000
   pico http 5173 --service.host-header rewrite";
 
 const SHORT_TCP_EXAMPLES: &str = "\

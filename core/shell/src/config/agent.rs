@@ -11,6 +11,7 @@ mod inspector;
 mod items;
 mod keys;
 mod profiles;
+mod routes;
 mod tcp;
 
 use access::ServiceAccess;
@@ -23,6 +24,7 @@ use in_process::InProcessServices;
 use inspector::InspectorSettings;
 pub(crate) use keys::KEYS;
 use profiles::show_proxy;
+use routes::Routes;
 use tcp::TcpListeners;
 pub(crate) use tcp::{tcp_endpoint, tcp_listener};
 
@@ -41,7 +43,6 @@ use crate::transport::wire::DialProfile;
 use pico_core::Limits;
 use pico_core::agent::{HostHeader, Listener, Server, Settings, service_name};
 use pico_core::endpoints::Users;
-use pico_core::host::Wire;
 use pico_core::internal::agent::{HealthCheck, Options};
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
@@ -69,7 +70,7 @@ pub struct Agent {
     resume_timeout: Duration,
     /// The file from which the token is read, if any.
     pub(crate) token_file: Option<PathBuf>,
-    /// TLS and proxy settings for outbound connections. Each [`Wire::Profile`] is an index into
+    /// TLS and proxy settings for outbound connections. Each `Wire::Profile` is an index into
     /// this list.
     pub(crate) profiles: Vec<DialProfile>,
     /// Whether the connection to the server uses TLS.
@@ -107,6 +108,8 @@ pub struct Agent {
     pub(crate) in_process: InProcessServices,
     /// The folders of the listeners that serve one, by index.
     pub(crate) folders: BTreeMap<usize, Folder>,
+    /// The path routes of the listeners.
+    routes: Routes,
     /// Default health check for services. A listener can override it.
     health: ServiceHealth,
     /// The health checks of the listeners that have one, by index.
@@ -189,7 +192,7 @@ impl Agent {
         let rule = self.access.rule(&listener.endpoint, &mut self.users);
         let rule = rule.map_err(|why| Refusal(format!("service.access.{why}")))?;
         self.settings.service_rules = vec![rule];
-        if !tls && self.service_tls != ClientTls::default() {
+        if !tls && !self.routes.has_tls_flag() && self.service_tls != ClientTls::default() {
             return Err(Refusal(format!("service.tls: SERVICE {NEEDS_HTTPS}")));
         }
         let tls = tls.then(|| self.service_tls.clone());
@@ -199,7 +202,8 @@ impl Agent {
             tls,
             self.http_version,
         )
-        .map_err(|wrong| Refusal(wrong.into_iter().map(with_key).collect::<Vec<_>>().join("\n")))
+        .map_err(|wrong| Refusal(wrong.into_iter().map(with_key).collect::<Vec<_>>().join("\n")))?;
+        self.apply_route_flags()
     }
 
     fn clear_listeners(&mut self) {
@@ -216,6 +220,7 @@ impl Agent {
         self.tcp.clear();
         self.in_process = InProcessServices::default();
         self.folders.clear();
+        self.routes.clear();
         self.health_checks.clear();
     }
 
@@ -231,6 +236,7 @@ impl Agent {
             listener.tcp = self.tcp.get(listener);
             listener.in_process = self.in_process.of_listener.get(&index).cloned();
             self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
+            listener.routes = self.routes.options(index);
             if let Some(folder) = self.folders.get(&index) {
                 folder.apply(listener);
             }
@@ -241,9 +247,11 @@ impl Agent {
     /// Returns the warnings that the agent logs at startup and that `pico config` prints.
     pub(crate) fn warnings(&self) -> Vec<Warning> {
         let mut all: Vec<_> = self.warnings.iter().cloned().map(Warning::Setting).collect();
-        for (listener, wire) in self.settings.listeners.iter().zip(&self.settings.service_wires) {
+        let listeners = self.settings.listeners.iter().map(|listener| &listener.service);
+        let routes = self.routes.iter().map(|route| (&route.backend.service, &route.backend.wire));
+        for (service, wire) in listeners.zip(&self.settings.service_wires).chain(routes) {
             if self.tls_of(*wire).is_some_and(|profile| profile.config.tls.insecure) {
-                all.push(Warning::VerificationDisabled(service_name(&listener.service, *wire)));
+                all.push(Warning::VerificationDisabled(service_name(service, *wire)));
             }
         }
         if let ProxyChoice::Unusable(variable, why) = &self.proxy {
@@ -265,12 +273,8 @@ impl Agent {
         tls: Option<ClientTls>,
         http_version: HttpVersion,
     ) -> Result<(), Vec<String>> {
-        let (mut wire, mut http2) = (Wire::Plain, Wire::Plain);
-        if let Some(tls) = tls {
-            // The HTTP version is negotiated with ALPN, so each version needs its own TLS profile.
-            wire = self.add_tls_profile(&tls, &listener)?;
-            http2 = self.add_tls_profile(&ClientTls { http2: true, ..tls }, &listener)?;
-        }
+        let (wire, http2) =
+            self.add_service_wires(tls, &listener.service, &listener.host_header)?;
         self.settings.listeners.push(listener);
         self.settings.service_wires.push(wire);
         self.settings.service_protocols.push(http_version.to_protocol(http2));
@@ -337,6 +341,7 @@ impl Default for Agent {
             tcp: TcpListeners::default(),
             in_process: InProcessServices::default(),
             folders: BTreeMap::new(),
+            routes: Routes::default(),
             health: ServiceHealth::default(),
             health_checks: BTreeMap::new(),
             users: BTreeMap::new(),

@@ -192,6 +192,11 @@ In the configuration file, `listeners` is a list. Each item exposes one service 
 | --- | --- | --- | --- |
 | `endpoint` | `ENDPOINT` | | Endpoint name that clients use to reach the service |
 | `addr` | `SERVICE` | | Address of the service: a port, HOST:PORT, an http:// or https:// URL, or the path of a [folder](folder.md) |
+| `routes` | a list | | Paths that other services handle. Each \
+[route](agent.md#path-routes) has a `path` and an `addr`, and optionally `strip-prefix`, `spa`, \
+`host-header`, `forwarded-host`, `retry-for`, `protocol` and the `tls` keys |
+| `spa` | `true\\|false` | `false` | Serve a folder's `index.html` for the pages of a \
+[single-page app](folder.md#missing-files) |
 | `host-header` | `keep\\|rewrite\\|HOST` | `service.host-header` | `Host` header to send to this \
 service |
 | `forwarded-host`, `retry-for` | same as in `service` | `service.forwarded-host`, \

@@ -1,5 +1,6 @@
 //! HTTP/1.1 on one connection from the agent, which has already validated each request.
 
+use super::Site;
 use super::response::{Body, Request, Response};
 use crate::driver::in_process::Stream;
 use http::StatusCode;
@@ -7,15 +8,14 @@ use pico_core::head::Fields;
 use std::io::{
     self, BufRead, BufReader, BufWriter, ErrorKind, Read as _, Seek as _, SeekFrom, Write,
 };
-use std::path::Path;
 
-/// Answers requests from the folder at `path` until the agent closes the connection.
-pub(super) fn serve(path: &Path, stream: &Stream) -> io::Result<()> {
+/// Answers requests from a folder until the agent closes the connection.
+pub(super) fn serve(site: &Site, stream: &Stream) -> io::Result<()> {
     let mut reader = BufReader::new(stream);
     while !reader.fill_buf()?.is_empty() {
         let head = read_head(&mut reader)?;
         let (response, is_last) = match parse(&head) {
-            Ok(request) => (Response::to(&request, path), has_body(&request.fields)),
+            Ok(request) => (Response::to(&request, site), has_body(&request.fields)),
             Err(status) => (Response::plain(status), true),
         };
         let mut writer = BufWriter::with_capacity(CHUNK_BYTES, stream);

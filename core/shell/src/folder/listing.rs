@@ -9,7 +9,13 @@ use std::fmt::Write as _;
 use std::io;
 
 /// Lists the entries that can be served: directories first, and then files, each by name.
-pub(super) fn render(root: &Root, directory: &Found, target: &Target) -> io::Result<String> {
+/// `prefix` is the path of the folder itself.
+pub(super) fn render(
+    root: &Root,
+    directory: &Found,
+    prefix: &str,
+    target: &Target,
+) -> io::Result<String> {
     let (mut entries, mut omitted) = (BTreeMap::new(), 0_u64);
     for entry in directory.path.read_dir()? {
         let Ok(name) = entry?.file_name().into_string() else { continue };
@@ -20,7 +26,7 @@ pub(super) fn render(root: &Root, directory: &Found, target: &Target) -> io::Res
             omitted += 1;
         }
     }
-    let path = target.names.iter().fold(String::from("/"), |path, name| path + name + "/");
+    let path = target.names.iter().fold(format!("{prefix}/"), |path, name| path + name + "/");
     let title = format!("Index of {}", escape_html(&path));
     let mut page = format!("{START}<title>{title}</title>\n<h1>{title}</h1>\n<table>\n");
     if !target.names.is_empty() {

@@ -5,6 +5,7 @@
 
 pub(crate) mod conditions;
 mod connection;
+mod fallback;
 mod listing;
 mod response;
 mod root;
@@ -12,22 +13,40 @@ pub(crate) mod target;
 
 use crate::driver::in_process::Listener;
 use crate::sys::thread;
+use pico_core::internal::agent::PathPrefix;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::mpsc::sync_channel;
 
-/// Serves the folder at `path` until the agent that dials `listener` has stopped.
-pub(crate) fn spawn(path: PathBuf, listener: Listener) -> io::Result<()> {
-    let path: Arc<Path> = path.into();
+/// A folder and how it is served.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Site {
+    pub(crate) path: PathBuf,
+    /// Whether the folder holds a single-page app, whose `index.html` stands in for missing pages.
+    pub(crate) spa: bool,
+    /// The prefix of the route that leads to the folder, which every request has.
+    pub(crate) mount: Option<PathPrefix>,
+}
+
+impl Site {
+    /// Returns the path at which clients reach the folder, without a trailing slash.
+    fn prefix(&self) -> &str {
+        self.mount.as_ref().map_or("", PathPrefix::as_str)
+    }
+}
+
+/// Serves a folder until the agent that dials `listener` has stopped.
+pub(crate) fn spawn(site: Site, listener: Listener) -> io::Result<()> {
+    let site = Arc::new(site);
     // The channel is a semaphore, which holds one message for each free slot.
     let (release, free) = sync_channel(CONNECTIONS_MAX);
     while release.try_send(()).is_ok() {}
     let accept = move || {
         while let Some(stream) = free.recv().ok().and_then(|()| listener.accept_blocking()) {
-            let (path, done) = (Arc::clone(&path), release.clone());
+            let (site, done) = (Arc::clone(&site), release.clone());
             let serve = move || {
-                if connection::serve(&path, &stream).is_err() {
+                if connection::serve(&site, &stream).is_err() {
                     // A response that is cut short must not appear complete.
                     stream.reset();
                 }

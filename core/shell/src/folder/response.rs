@@ -1,9 +1,9 @@
 //! Chooses the response to a request for a folder.
 
 use super::conditions::{Selection, Version, select};
-use super::listing;
 use super::root::{Found, Root};
 use super::target::Target;
+use super::{Site, fallback, listing};
 use http::StatusCode;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822::DateTimePrinter;
@@ -11,7 +11,6 @@ use pico_core::head::Fields;
 use std::fs::File;
 use std::io::{self, ErrorKind};
 use std::ops::Range;
-use std::path::Path;
 
 /// A request whose body, if it has one, is ignored.
 pub(super) struct Request {
@@ -36,13 +35,24 @@ pub(super) enum Body {
 }
 
 impl Response {
-    /// Creates the response to `request` from the folder at `path`.
-    pub(super) fn to(request: &Request, path: &Path) -> Self {
+    /// Creates the response to `request` from a folder.
+    pub(super) fn to(request: &Request, site: &Site) -> Self {
         if !matches!(request.method.as_str(), "GET" | "HEAD") {
             return Self::plain(StatusCode::METHOD_NOT_ALLOWED).with("allow", "GET, HEAD");
         }
-        let target = Target::parse(&request.target).ok_or(ErrorKind::NotFound.into());
-        let response = target.and_then(|target| look_up(request, &Root::new(path)?, &target));
+        let target = match &site.mount {
+            Some(prefix) => Target::parse_below(prefix, &request.target),
+            None => Target::parse(&request.target),
+        };
+        let response = Root::new(&site.path).and_then(|root| {
+            let Some(target) = target else { return not_found(&root) };
+            match look_up(request, site, &root, &target) {
+                Err(error) if status_of(&error) == StatusCode::NOT_FOUND => {
+                    missing(request, site, &root, &target)
+                }
+                other => other,
+            }
+        });
         response.unwrap_or_else(|error| Self::plain(status_of(&error)))
     }
 
@@ -65,25 +75,59 @@ impl Response {
     }
 }
 
-fn look_up(request: &Request, root: &Root, target: &Target) -> io::Result<Response> {
-    let found = root.find(&target.names)?;
-    if found.metadata.is_file() {
-        let name = target.names.last().filter(|_| !target.has_slash).ok_or(ErrorKind::NotFound)?;
-        return file(request, root, &found, name);
+/// Responds with the file, the page or the directory that the target names.
+fn look_up(request: &Request, site: &Site, root: &Root, target: &Target) -> io::Result<Response> {
+    let found = root.find(&target.names);
+    let last = target.names.split_last().filter(|_| !target.has_slash);
+    if let Some(found) = found.as_ref().ok().filter(|found| found.metadata.is_file()) {
+        let (name, _) = last.ok_or(ErrorKind::NotFound)?;
+        return file(request, root, found, name);
     }
+    let index = found.as_ref().ok().map(|directory| root.child(directory, INDEX));
+    let index = index.filter(|index| match index {
+        Ok(index) => index.metadata.is_file(),
+        Err(error) => error.kind() != ErrorKind::NotFound,
+    });
+    if index.is_none() {
+        // Site generators write `blog.html` next to a directory `blog` without an index page.
+        let page = last.and_then(|(name, parents)| root.file(parents, &format!("{name}.html")));
+        if let Some(page) = page {
+            return file(request, root, &page, INDEX);
+        }
+        // A directory of an app's assets must not hide a page with the same name.
+        if found.is_ok() && site.spa && root.file(&[], INDEX).is_some() {
+            return Err(ErrorKind::NotFound.into());
+        }
+    }
+    let directory = found?;
     if !target.has_slash {
         // Relative links in the directory's page need the slash.
         let redirect = Response::plain(StatusCode::MOVED_PERMANENTLY);
-        return Ok(redirect.with("location", target.with_slash()));
+        return Ok(redirect.with("location", format!("{}{}", site.prefix(), target.with_slash())));
     }
-    match root.child(&found, INDEX) {
-        Ok(index) if index.metadata.is_file() => file(request, root, &index, INDEX),
-        Err(error) if error.kind() != ErrorKind::NotFound => Err(error),
-        Ok(_) | Err(_) => {
-            let page = listing::render(root, &found, target)?;
-            Ok(Response::text(StatusCode::OK, "text/html; charset=utf-8", page))
-        }
+    if let Some(index) = index {
+        return file(request, root, &index?, INDEX);
     }
+    let page = listing::render(root, &directory, site.prefix(), target)?;
+    Ok(Response::text(StatusCode::OK, HTML, page))
+}
+
+/// Responds to a request for a visible path that does not exist.
+fn missing(request: &Request, site: &Site, root: &Root, target: &Target) -> io::Result<Response> {
+    if !site.spa {
+        return not_found(root);
+    }
+    let index = root.file(&[], INDEX).filter(|_| fallback::is_app_page(target, &request.fields));
+    let response = index.map_or_else(|| not_found(root), |it| file(request, root, &it, INDEX))?;
+    Ok(response.with("vary", fallback::VARY))
+}
+
+/// Responds with 404, and with the folder's own page for that status if it has one.
+fn not_found(root: &Root) -> io::Result<Response> {
+    let page = root.file(&[], NOT_FOUND_PAGE).and_then(|page| root.open(&page).ok());
+    let (file, metadata) = page.ok_or(ErrorKind::NotFound)?;
+    let response = Response::new(StatusCode::NOT_FOUND, Body::File(file, 0..metadata.len()));
+    Ok(response.with("content-type", HTML))
 }
 
 /// Responds with a file that was requested as `name`.
@@ -125,6 +169,10 @@ fn file(request: &Request, root: &Root, found: &Found, name: &str) -> io::Result
 /// Returns the media type for a file name. Text is assumed to be UTF-8.
 #[cfg(feature = "cli")]
 fn content_type(name: &str) -> String {
+    // Apple requires this type for a file that has no extension.
+    if name == "apple-app-site-association" {
+        return "application/json".into();
+    }
     match mime_guess::from_path(name).first_raw() {
         Some(text) if text.starts_with("text/") => format!("{text}; charset=utf-8"),
         other => other.unwrap_or(UNKNOWN_TYPE).into(),
@@ -149,4 +197,6 @@ fn status_of(error: &io::Error) -> StatusCode {
 }
 
 const INDEX: &str = "index.html";
+const NOT_FOUND_PAGE: &str = "404.html";
+const HTML: &str = "text/html; charset=utf-8";
 const UNKNOWN_TYPE: &str = "application/octet-stream";

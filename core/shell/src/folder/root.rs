@@ -1,6 +1,7 @@
 //! Access to the files below a folder, and to nothing else.
 
 use super::target::is_visible;
+use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -39,11 +40,21 @@ impl Root {
             path = path.canonicalize().map_err(|_| ErrorKind::NotFound)?;
             metadata = path.symlink_metadata()?;
         }
+        let is_visible_at = |(depth, name): (usize, &OsStr)| {
+            name.to_str().is_some_and(|name| is_visible(name, depth == 0))
+        };
         let is_inside = path
             .strip_prefix(&self.0)
-            .is_ok_and(|below| below.iter().all(|name| name.to_str().is_some_and(is_visible)));
-        let is_served = is_visible(name) && is_inside && (metadata.is_file() || metadata.is_dir());
+            .is_ok_and(|below| below.iter().enumerate().all(is_visible_at));
+        let is_served = is_visible(name, parent.path == self.0)
+            && is_inside
+            && (metadata.is_file() || metadata.is_dir());
         if is_served { Ok(Found { path, metadata }) } else { Err(ErrorKind::NotFound.into()) }
+    }
+
+    /// Looks up the regular file `name` in the directory that consists of `names`.
+    pub(super) fn file(&self, names: &[String], name: &str) -> Option<Found> {
+        self.child(&self.find(names).ok()?, name).ok().filter(|found| found.metadata.is_file())
     }
 
     /// Opens a regular file, and returns its current metadata.

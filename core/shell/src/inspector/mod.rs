@@ -52,7 +52,10 @@ impl Bound {
         let loopback = |port| SocketAddr::from((Ipv4Addr::LOCALHOST, port));
         // A service may start later than its agent, so leave its port free.
         let is_unused = |port: &u16| {
-            !listeners.iter().any(|it| it.service.port == *port) && !exposed::is_exposed(*port)
+            let mut routes = listeners.iter().flat_map(|it| &it.routes);
+            !listeners.iter().any(|it| it.service.port == *port)
+                && !routes.any(|it| it.backend.service.port == *port)
+                && !exposed::is_exposed(*port)
         };
         let usual = USUAL_PORTS.filter(|_| settings.port.is_none()).filter(is_unused);
         let listener = match usual.map(loopback).find_map(|address| listen::bind(address).ok()) {

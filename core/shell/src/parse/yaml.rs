@@ -198,7 +198,15 @@ impl Reader<'_> {
                     let why = format!("{name}: expected a list, with a dash before each port");
                     self.document.wrong.push((node.referenced.into(), why));
                 }
+                Node::Map(_) if name == ROUTES && self.item => {
+                    let why =
+                        format!("{name}: expected a list, such as [{{path: /api, addr: 8000}}]");
+                    self.document.wrong.push((node.referenced.into(), why));
+                }
                 Node::Map(pairs) => self.map(&name, pairs, entries),
+                Node::List(items) if name == ROUTES && self.item => {
+                    self.routes(key, items, entries)
+                }
                 Node::List(items) => {
                     for item in items {
                         self.entry(&name, key, item, true, entries);
@@ -207,6 +215,17 @@ impl Reader<'_> {
                 Node::Null | Node::Text(_) | Node::Plain => {
                     self.entry(&name, key, node, false, entries);
                 }
+            }
+        }
+    }
+
+    /// Reads the routes of a listener. The keys of a mapping get names such as `routes[0].path`.
+    fn routes(&mut self, key: &Spanned<String>, items: &[Spanned<Node>], entries: &mut Vec<Entry>) {
+        for (number, item) in items.iter().enumerate() {
+            if let Node::Map(pairs) = &item.value {
+                self.map(&format!("{ROUTES}[{number}]"), pairs, entries);
+            } else {
+                self.entry(ROUTES, key, item, true, entries);
             }
         }
     }
@@ -229,6 +248,8 @@ impl Reader<'_> {
         let mut text = expanded(true);
         if let Err(why) = &text
             && !protects(name)
+            // An incomplete path or folder would publish more than was intended.
+            && !name.starts_with(ROUTES)
         {
             match expanded(false) {
                 // `./${SITE}` must not serve the parent of the intended folder.
@@ -386,6 +407,8 @@ const EMPTY_RESTRICTION: &str = "expected at least one value; remove the key to 
 
 /// The key whose value is the list of an agent's listeners.
 pub(crate) const LISTENERS: &str = "listeners";
+/// The key whose value is the list of a listener's path routes.
+pub(crate) const ROUTES: &str = "routes";
 /// The key whose value is the list of a node's fixed ports, each of which is a mapping.
 const FIXED_PORTS: &str = "proxy.tcp";
 

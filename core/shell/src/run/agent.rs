@@ -2,9 +2,10 @@
 
 use super::agent_reload::{self, Reload};
 use super::exposed::Exposed;
+use super::folders::Folders;
 use super::merged_notes::merged_notes;
 use super::watch::Watcher;
-use super::{Failure, agent_admin, dispatch, folders, token_file, users_file};
+use super::{Failure, agent_admin, dispatch, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Post;
 use crate::driver::process::{self, Threads};
@@ -33,6 +34,7 @@ pub struct Plan {
     wires: Wires,
     reload: Option<Reload>,
     authority: Option<String>,
+    folders: Folders,
 }
 
 /// The reason why an agent stopped.
@@ -48,12 +50,23 @@ pub enum Ended {
 impl Plan {
     /// Prepares an agent that reports its events to `notes`, and binds its admin port if it has one.
     pub fn new(mut agent: Agent, notes: Notes) -> Result<Self, Failure> {
-        folders::start(&mut agent)?;
+        let folders = Folders::start(&mut agent)?;
         let (clock, seed) = (Clock::start(), process::seed()?);
         let post = Post::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::Bound::new).transpose()?;
         let wires = Wires::plain().dialling(agent.profiles.clone().into());
-        Ok(Self { agent, clock, post, notes, seed, admin, wires, reload: None, authority: None })
+        Ok(Self {
+            agent,
+            clock,
+            post,
+            notes,
+            seed,
+            admin,
+            wires,
+            reload: None,
+            authority: None,
+            folders,
+        })
     }
 
     /// Passes the agent's [events](Event) to `sink`, which runs on the worker threads and must not
@@ -171,7 +184,8 @@ impl Plan {
             return Ok(token.into_iter().chain(users_file::watch(&agent.users, post)?).collect());
         };
         let workers = (post, self.wires.clone(), workers);
-        let watcher = agent_reload::watch(reload, agent, Arc::clone(exposed), workers)?;
+        let folders = std::mem::take(&mut self.folders);
+        let watcher = agent_reload::watch(reload, agent, Arc::clone(exposed), folders, workers)?;
         #[cfg(unix)]
         if signals {
             let watcher = watcher.clone();

@@ -1,52 +1,52 @@
-//! Starts the servers for the folders that an agent's listeners serve.
+//! Starts the servers for the folders that an agent's listeners and routes serve.
 
 use crate::config::Agent;
-use crate::driver::in_process;
+use crate::driver::in_process::{self, Dialer};
 use crate::driver::mail::Post;
-use crate::folder;
-use pico_core::internal::agent::{ListenerOptions, Message};
-use std::collections::BTreeMap;
+use crate::folder::{self, Site};
+use pico_core::internal::agent::Message;
 use std::io;
+use std::sync::Arc;
 
-/// Starts a server for each folder of an agent that is not running yet.
-pub(super) fn start(agent: &mut Agent) -> io::Result<()> {
-    for (index, folder) in agent.folders.clone() {
-        folder::spawn(folder.path, agent.serve_in_process(index, &folder.name))?;
-    }
-    Ok(())
-}
-
-/// The index of each folder's in-process service in a running agent, by the folder's name. A server
+/// The folder servers of a running agent, each with the index of its in-process service. A server
 /// runs until the agent stops, because a draining listener may still use it.
-pub(super) struct Folders(BTreeMap<String, u16>);
+#[derive(Default)]
+pub(super) struct Folders(Vec<(Site, u16)>);
 
 impl Folders {
-    /// Records the servers that [`start`] has started for `agent`.
-    pub(super) fn new(agent: &Agent) -> Self {
-        let services = agent.options().listeners.into_iter().filter_map(|it| it.in_process);
-        Self(services.map(|service| (service.name, service.index)).collect())
+    /// Starts a server for each folder of an agent that is not running yet.
+    pub(super) fn start(agent: &mut Agent) -> io::Result<Self> {
+        let (mut folders, mut dialers) = (Self::default(), agent.in_process.dialers.clone());
+        folders.attach(agent, |dialer| {
+            dialers.push(Arc::new(dialer));
+            u16::try_from(dialers.len() - 1).ok()
+        })?;
+        agent.in_process.dialers = dialers;
+        Ok(folders)
     }
 
-    /// Starts a server for each folder of a reloaded configuration that has none.
-    pub(super) fn start_missing(&mut self, agent: &Agent, post: &Post<Message>) -> io::Result<()> {
-        for folder in agent.folders.values() {
-            if !self.0.contains_key(&folder.name) {
-                let (dialer, acceptor) = in_process::service();
-                folder::spawn(folder.path.clone(), acceptor)?;
-                let index = post.add_service(dialer);
-                let index = index.ok_or_else(|| io::Error::other("too many folders"))?;
-                self.0.insert(folder.name.clone(), index);
+    /// Connects each folder of a reloaded configuration to its server, and starts those that are
+    /// missing.
+    pub(super) fn reload(&mut self, agent: &mut Agent, post: &Post<Message>) -> io::Result<()> {
+        self.attach(agent, |dialer| post.add_service(dialer))
+    }
+
+    fn attach(
+        &mut self,
+        agent: &mut Agent,
+        mut add_service: impl FnMut(Dialer) -> Option<u16>,
+    ) -> io::Result<()> {
+        for folder in agent.folders_mut() {
+            if let Some((_, index)) = self.0.iter().find(|(site, _)| *site == folder.site) {
+                folder.index = *index;
+                continue;
             }
+            let (dialer, acceptor) = in_process::service();
+            folder::spawn(folder.site.clone(), acceptor)?;
+            folder.index =
+                add_service(dialer).ok_or_else(|| io::Error::other("too many folders"))?;
+            self.0.push((folder.site.clone(), folder.index));
         }
         Ok(())
-    }
-
-    /// Connects a listener to the server of its folder, if it has a folder.
-    pub(super) fn attach(&self, listener: &mut ListenerOptions) {
-        if let Some(service) = &mut listener.in_process
-            && let Some(index) = self.0.get(&service.name)
-        {
-            service.index = *index;
-        }
     }
 }

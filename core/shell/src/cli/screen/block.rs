@@ -26,6 +26,8 @@ pub(super) struct Block {
     shared: Shared,
     /// The URL of the server's proxy port, for the example `curl` command.
     clients: Option<String>,
+    /// The lines that list the routes of the listeners.
+    pub(super) routes: Vec<String>,
     /// A line below the listeners, for the URL of the inspector.
     pub(super) footer: Option<String>,
     served: u64,
@@ -90,7 +92,18 @@ impl Block {
         let shared = Shared::of(&listed);
         let rows = listed.into_iter().map(Row::connecting).collect();
         let (phase, paused, keys) = (Phase::Running, false, false);
-        Self { rows, shared, clients, footer: None, served: 0, failed: 0, phase, paused, keys }
+        Self {
+            rows,
+            shared,
+            clients,
+            routes: Vec::new(),
+            footer: None,
+            served: 0,
+            failed: 0,
+            phase,
+            paused,
+            keys,
+        }
     }
 
     /// Sets whether keyboard input is available.
@@ -203,6 +216,7 @@ impl Block {
             rows => render_listeners(rows, now, viewport),
         };
         lines.extend(reasons(&self.rows).iter().flat_map(|reason| wrap_line(reason, viewport)));
+        lines.extend_from_slice(&self.routes);
         lines.extend(self.footer.clone());
         lines.truncate(viewport.height.saturating_sub(2));
         let failed = match self.failed {

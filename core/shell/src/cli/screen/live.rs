@@ -32,6 +32,8 @@ pub(super) enum Event {
     Paused(bool),
     /// A line to keep in the status block, below the listeners.
     Footer(String),
+    /// The lines that list the routes of all listeners.
+    Routes(Vec<String>),
     /// The listeners of a reloaded configuration.
     Listeners(Vec<Listed>),
     /// A log line to print above the status block.
@@ -157,6 +159,7 @@ impl Painter {
             }
             Event::Paused(paused) => self.block.paused = paused,
             Event::Footer(line) => self.block.footer = Some(line),
+            Event::Routes(lines) => self.block.routes = lines,
             Event::Listeners(listed) => self.block.set_listeners(listed),
             // Never truncate log lines: the screen has the only copy.
             Event::Line(line) => self.scroll(line, lines),

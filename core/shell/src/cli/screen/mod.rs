@@ -8,6 +8,7 @@ mod keys;
 mod live;
 mod outages;
 mod plain;
+mod routes;
 
 use crate::log;
 use crate::log::outage::{describe_fault, describe_outage, millis, refusal};
@@ -78,13 +79,19 @@ impl Screen {
     /// port, for the example `curl` command.
     pub(crate) fn open(show: Show, listeners: &[ListenerOptions], clients: Option<String>) -> Self {
         let listed: Vec<Listed> = listeners.iter().map(Listed::new).collect();
+        let screen = Self::open_listed(show, &listed, clients);
+        screen.routes(listeners, listeners.iter());
+        screen
+    }
+
+    fn open_listed(show: Show, listed: &[Listed], clients: Option<String>) -> Self {
         match show {
             Show::Auto => {
                 if io::stdout().is_terminal()
                     && supports_cursor_movement()
                     && is_foreground()
                     && let Ok(live) = Live::start(
-                        block::Block::new(listed.clone(), clients)
+                        block::Block::new(listed.to_vec(), clients)
                             .with_keys(io::stdin().is_terminal()),
                     )
                 {
@@ -94,7 +101,7 @@ impl Screen {
                 // Fall back to plain lines without a suitable terminal, or if the drawing thread
                 // did not start.
                 print(listed.iter().map(|one| stamped(&plain::listed(one))));
-                Self::Plain(RwLock::new(Shared::of(&listed)), Outages::default())
+                Self::Plain(RwLock::new(Shared::of(listed)), Outages::default())
             }
             Show::Json => {
                 print(listed.iter().map(|one| json::changed(Change::Added, one)));
@@ -151,6 +158,7 @@ impl Screen {
         changes: &[(Change, &ListenerOptions)],
     ) {
         let listed: Vec<Listed> = listeners.iter().map(Listed::new).collect();
+        let current = changes.iter().filter(|(change, _)| *change != Change::Removed);
         let changes = changes.iter().map(|(change, listener)| (*change, Listed::new(listener)));
         match self {
             Self::Live(live) => {
@@ -162,6 +170,25 @@ impl Screen {
                 print(changes.map(|(change, one)| stamped(&plain::changed(change, &one))));
             }
             Self::Json => print(changes.map(|(change, one)| json::changed(change, &one))),
+            Self::Nothing => {}
+        }
+        self.routes(listeners, current.map(|(_, listener)| *listener));
+    }
+
+    /// Shows the routes of the `changed` listeners, or on a live screen those of `all`.
+    fn routes<'a>(
+        &self,
+        all: &[ListenerOptions],
+        changed: impl Iterator<Item = &'a ListenerOptions>,
+    ) {
+        match self {
+            Self::Live(live) => live.send(Event::Routes(routes::block(all))),
+            Self::Plain(..) => {
+                print(
+                    changed.flat_map(|it| routes::lines(it, all.len() > 1)).map(|it| stamped(&it)),
+                );
+            }
+            Self::Json => print(changed.flat_map(routes::events)),
             Self::Nothing => {}
         }
     }

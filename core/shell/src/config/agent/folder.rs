@@ -2,7 +2,9 @@
 
 use super::{Agent, HttpVersion, KEYS};
 use crate::config::listener_item::ListenerItem;
+use crate::config::value::flag;
 use crate::config::{ConfigErrors, Refusal};
+use crate::folder::Site;
 use crate::log;
 use crate::parse::address::service;
 use crate::parse::yaml::Entry;
@@ -10,12 +12,15 @@ use pico_core::agent::{HostHeader, Listener, Service};
 use pico_core::internal::agent::{ForwardedHost, InProcess, ListenerOptions};
 use std::path::{Path, PathBuf};
 
-/// A folder that a listener serves.
+/// A folder that a listener or a route serves.
 #[derive(Clone, Debug)]
 pub(crate) struct Folder {
-    pub(crate) path: PathBuf,
+    pub(crate) site: Site,
+    /// The index of the folder's in-process service. Until the folder's server has been started,
+    /// no service has this index.
+    pub(crate) index: u16,
     /// The name of the service in events. It contains a path separator, unlike a network address.
-    pub(crate) name: String,
+    name: String,
 }
 
 impl Folder {
@@ -45,7 +50,8 @@ impl Folder {
             return Err("the root of the file system cannot be served; name a folder in it".into());
         }
         let slash = if addr.contains(std::path::is_separator) { "" } else { "/" };
-        Ok(Self { path, name: format!("{}{slash}", log::escape(addr)) })
+        let site = Site { path, spa: false, mount: None };
+        Ok(Self { site, index: u16::MAX, name: format!("{}{slash}", log::escape(addr)) })
     }
 
     /// Extends the error about an invalid service address if a folder has that name.
@@ -57,11 +63,14 @@ impl Folder {
         }
     }
 
-    /// Makes a listener's options name this folder. Until the folder's server has been started, they
-    /// refer to an in-process service that does not exist.
+    /// Returns the in-process service that serves the folder.
+    pub(super) fn service(&self) -> InProcess {
+        InProcess { index: self.index, name: self.name.clone() }
+    }
+
+    /// Makes a listener's options name this folder.
     pub(super) fn apply(&self, listener: &mut ListenerOptions) {
-        let unstarted = || InProcess { index: u16::MAX, name: self.name.clone() };
-        listener.in_process.get_or_insert_with(unstarted);
+        listener.in_process = Some(self.service());
         (listener.tcp, listener.health_check) = (None, None);
         (listener.host_header, listener.forwarded_host) = (HostHeader::Keep, ForwardedHost::Public);
     }
@@ -80,6 +89,18 @@ impl Agent {
         Ok(())
     }
 
+    /// Makes the only listener serve its folder as a single-page app.
+    pub(crate) fn set_spa(&mut self) -> Result<(), Refusal> {
+        let why = "--spa requires a folder as SERVICE; for a route, write --route /app=./dist,spa";
+        self.folders.get_mut(&0).ok_or_else(|| Refusal(why.into()))?.site.spa = true;
+        Ok(())
+    }
+
+    /// Iterates over the folders of all listeners and routes.
+    pub(crate) fn folders_mut(&mut self) -> impl Iterator<Item = &mut Folder> {
+        self.folders.values_mut().chain(self.routes.folders_mut())
+    }
+
     /// Adds a folder from the `listeners` list, whose path is `addr`. Unless it is invalid, returns
     /// a listener whose service identifies the folder.
     pub(super) fn add_folder_item(
@@ -87,8 +108,11 @@ impl Agent {
         (item, addr): (&ListenerItem, &Entry),
         errors: &mut ConfigErrors,
     ) -> Option<Listener> {
+        let mut spa = false;
         for entry in &item.entries {
             match entry.name.as_str() {
+                "spa" if !entry.unset => spa = item.parse(entry, errors, flag).unwrap_or(spa),
+                name if super::routes::is_key(name) => {}
                 name if !KEYS.is_listener_key(name) => {
                     errors.add(item.unknown_key(entry, KEYS.listener));
                 }
@@ -99,7 +123,8 @@ impl Agent {
         }
         let folder = item.parse(addr, errors, Folder::parse);
         let id = item.parse(item.require("endpoint", errors)?, errors, super::endpoint_id)?;
-        let folder = folder?;
+        let mut folder = folder?;
+        folder.site.spa = spa;
         let mut access = self.access.clone();
         errors.take(access.apply_listener(item));
         let rule = access.rule(&id, &mut self.users);
@@ -115,3 +140,5 @@ impl Agent {
         Some(Listener { service, ..listener })
     }
 }
+
+pub(super) const SPA_NEEDS_FOLDER: &str = "spa: applies only to a folder";

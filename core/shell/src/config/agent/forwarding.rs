@@ -2,7 +2,7 @@
 
 use crate::config::value::duration;
 use crate::parse::suggest::keyword;
-use pico_core::internal::agent::{ForwardedHost, ListenerOptions};
+use pico_core::internal::agent::{BackendOptions, ForwardedHost, ListenerOptions};
 use std::time::Duration;
 
 /// The values of `service.forwarded-host` and `service.retry-for`, or a listener's own.
@@ -26,5 +26,9 @@ impl Forwarding {
 
     pub(super) const fn apply(self, listener: &mut ListenerOptions) {
         (listener.forwarded_host, listener.retry_for) = (self.host, self.retry_for);
+    }
+
+    pub(super) const fn apply_to_backend(self, backend: &mut BackendOptions) {
+        (backend.forwarded_host, backend.retry_for) = (self.host, self.retry_for);
     }
 }

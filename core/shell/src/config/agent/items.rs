@@ -2,7 +2,7 @@
 
 use super::health_check::ServiceHealth;
 use super::host_header::host_header_of;
-use super::{Agent, Folder, HttpVersion, KEYS, NEEDS_HTTPS, endpoint_id, tcp};
+use super::{Agent, Folder, HttpVersion, KEYS, NEEDS_HTTPS, endpoint_id, folder, routes, tcp};
 use crate::config::ConfigErrors;
 use crate::config::layers::Layers;
 use crate::config::listener_item::ListenerItem;
@@ -13,6 +13,7 @@ use crate::parse::yaml::Entry;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, Service};
 use pico_core::head::valid_value;
+use pico_core::host::Wire;
 use std::collections::BTreeMap;
 
 impl Agent {
@@ -66,6 +67,8 @@ impl Agent {
                 }
             }
         }
+        self.add_route_items(&layers.listeners, errors);
+        by_tls |= self.routes.iter().any(|route| route.backend.wire != Wire::Plain);
         if runnable && !by_tls && self.service_tls != ClientTls::default() {
             errors.add(format!("service.tls: at least one listener's addr {NEEDS_HTTPS}"));
         }
@@ -106,7 +109,11 @@ fn item_listener(
             "tls.insecure-skip-verify" => {
                 tls.insecure = item.parse(entry, errors, flag).unwrap_or(tls.insecure);
             }
-            name if ServiceHealth::has_key(name) => {}
+            "spa" if entry.unset || flag(&entry.text) == Ok(false) => {}
+            "spa" => {
+                errors.add(format!("{}: {}", item.location(entry.at), folder::SPA_NEEDS_FOLDER))
+            }
+            name if ServiceHealth::has_key(name) || routes::is_key(name) => {}
             _ => errors.add(item.unknown_key(entry, KEYS.listener)),
         }
     }

@@ -44,6 +44,8 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
     listener: &[
         "endpoint",
         "addr",
+        "routes",
+        "spa",
         "host-header",
         "forwarded-host",
         "protocol",

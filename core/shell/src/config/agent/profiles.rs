@@ -7,7 +7,7 @@ use crate::parse::address::format_host_port;
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
 use crate::transport::wire::{ConnectRequest, DialProfile};
-use pico_core::agent::{Listener, Proxy, Server};
+use pico_core::agent::{HostHeader, Proxy, Server, Service};
 use pico_core::host::Wire;
 use rustls::pki_types::ServerName;
 use std::sync::Arc;
@@ -23,14 +23,28 @@ impl Agent {
         }
     }
 
-    /// Adds a TLS profile for a listener's service and returns the transport that refers to it.
-    pub(super) fn add_tls_profile(
+    /// Returns the transports for HTTP/1 and HTTP/2 to a service, which uses TLS if `tls` is set.
+    pub(super) fn add_service_wires(
+        &mut self,
+        tls: Option<ClientTls>,
+        service: &Service,
+        host_header: &HostHeader,
+    ) -> Result<(Wire, Wire), Vec<String>> {
+        let Some(tls) = tls else { return Ok((Wire::Plain, Wire::Plain)) };
+        // The HTTP version is negotiated with ALPN, so each version needs its own TLS profile.
+        let http1 = self.add_tls_profile(&tls, service, host_header)?;
+        Ok((http1, self.add_tls_profile(&ClientTls { http2: true, ..tls }, service, host_header)?))
+    }
+
+    /// Adds a TLS profile for a service and returns the transport that refers to it.
+    fn add_tls_profile(
         &mut self,
         tls: &ClientTls,
-        listener: &Listener,
+        service: &Service,
+        host_header: &HostHeader,
     ) -> Result<Wire, Vec<String>> {
-        let dialed = tls.name(&listener.service.host).map_err(|why| vec![why])?;
-        let profile = match virtual_host(&listener.host_header) {
+        let dialed = tls.name(&service.host).map_err(|why| vec![why])?;
+        let profile = match virtual_host(host_header) {
             Some(name) if tls.server_name.is_none() => {
                 Profile { config: self.tls_config(tls, Some(dialed))?, name }
             }

@@ -74,13 +74,13 @@ pub(super) fn watch(
     reload: Reload,
     agent: &Agent,
     exposed: Arc<Exposed>,
+    folders: Folders,
     (post, wires, workers): (Post<Message>, Wires, u16),
 ) -> io::Result<Watcher> {
     let mut file = WatchedFile::new(reload.file.clone());
     let mut profiles = Profiles::new(wires, &agent.profiles);
-    let folders = Folders::new(agent);
     let mut reloader = Reloader {
-        table: Table::new(entries(agent, &mut profiles, &folders), workers),
+        table: Table::new(entries(agent, &mut profiles), workers),
         users: UsersFiles::new(&agent.users),
         token: TokenSource::watch(agent, &post)?,
         reload,
@@ -101,8 +101,8 @@ impl Reloader {
     fn reload(&mut self) -> Result<(), String> {
         let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
         let mut fixed = changed_fixed_keys(&self.reload.settings, &settings);
-        self.folders.start_missing(&agent, &self.post).map_err(|why| why.to_string())?;
-        let entries = entries(&agent, &mut self.profiles, &self.folders);
+        self.folders.reload(&mut agent, &self.post).map_err(|why| why.to_string())?;
+        let entries = entries(&agent, &mut self.profiles);
         // A token for another server must not be sent to this one.
         if fixed.contains(&"connect.url") || agent.settings.token.is_none() {
             if self.token.differs(&agent) {
@@ -162,10 +162,9 @@ impl TokenSource {
 }
 
 /// Returns the listeners of a configuration in comparable form.
-fn entries(agent: &Agent, profiles: &mut Profiles, folders: &Folders) -> Vec<Entry> {
+fn entries(agent: &Agent, profiles: &mut Profiles) -> Vec<Entry> {
     let entry = |mut options: ListenerOptions| {
         profiles.translate(&mut options, &agent.profiles);
-        folders.attach(&mut options);
         let mut users_file = None;
         if let Some(Access::Basic(users)) = options.rule.as_mut().map(|rule| &mut rule.access)
             && let Some((file, _)) = agent.users.iter().find(|(_, it)| is_same_list(it, users))

@@ -26,7 +26,7 @@ impl Profiles {
         Self { wires, known }
     }
 
-    /// Translates the transports of a listener, which are indexes into `profiles`.
+    /// Translates the transports of a listener and its routes, which are indexes into `profiles`.
     pub(super) fn translate(&mut self, listener: &mut ListenerOptions, profiles: &[DialProfile]) {
         let mut translate = |wire: &mut Wire| {
             let Wire::Profile(number) = *wire else { return };
@@ -36,9 +36,13 @@ impl Profiles {
                 *wire = *self.known.entry(key).or_insert_with(add);
             }
         };
-        translate(&mut listener.wire);
-        if let Some(Protocol::Auto(wire) | Protocol::Http2(wire)) = &mut listener.protocol {
+        let backends = listener.routes.iter_mut().map(|route| &mut route.backend);
+        let routes = backends.map(|backend| (&mut backend.wire, &mut backend.protocol));
+        for (wire, protocol) in routes.chain([(&mut listener.wire, &mut listener.protocol)]) {
             translate(wire);
+            if let Some(Protocol::Auto(wire) | Protocol::Http2(wire)) = protocol {
+                translate(wire);
+            }
         }
     }
 }

@@ -1,0 +1,38 @@
+//! The lines and events that list the path routes of listeners.
+
+use super::{json, url};
+use pico_core::internal::agent::{ListenerOptions, RouteOptions};
+use serde_json::json;
+
+/// Formats one line for each route. The lines name the endpoint if the agent has `many` listeners.
+pub(super) fn lines(listener: &ListenerOptions, many: bool) -> impl Iterator<Item = String> {
+    let endpoint = if many { format!("{}  ", listener.endpoint) } else { String::new() };
+    listener.routes.iter().map(move |RouteOptions { prefix, strip_prefix, backend, .. }| {
+        let note = if *strip_prefix { "  (without the prefix)" } else { "" };
+        format!("Route      {endpoint}{prefix}  ->  {}{note}", url(&backend.name()))
+    })
+}
+
+/// Formats the routes for the status block, which has space for only a few.
+pub(super) fn block(listeners: &[ListenerOptions]) -> Vec<String> {
+    let mut all = listeners.iter().flat_map(|listener| lines(listener, listeners.len() > 1));
+    let mut shown: Vec<_> = all.by_ref().take(BLOCK_ROWS_MAX).collect();
+    let hidden = all.count();
+    shown.extend((hidden > 0).then(|| format!("           and {hidden} more")));
+    shown
+}
+
+/// Formats one `route` event for each route.
+pub(super) fn events(listener: &ListenerOptions) -> impl Iterator<Item = String> {
+    listener.routes.iter().map(|RouteOptions { prefix, strip_prefix, backend, .. }| {
+        json::stamped(json!({
+            "event": "route",
+            "endpoint": listener.endpoint.as_str(),
+            "path": prefix.as_str(),
+            "service": url(&backend.name()),
+            "strip_prefix": *strip_prefix || backend.in_process.is_some(),
+        }))
+    })
+}
+
+const BLOCK_ROWS_MAX: usize = 6;
