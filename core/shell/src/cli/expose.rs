@@ -175,7 +175,11 @@ pub(super) fn run<P: Platform>(
 }
 
 /// Loads the configuration for the command `name`, which is `http`, `tcp` or `start`.
-fn settings(name: &str, form: Form, matches: &ArgMatches) -> Result<(Agent, Show), Refusal> {
+pub(super) fn settings(
+    name: &str,
+    form: Form,
+    matches: &ArgMatches,
+) -> Result<(Agent, Show), Refusal> {
     let loaded = Agent::load(AGENT_KEYS.sources(matches), name == START);
     let token = loaded.as_ref().ok().and_then(|(agent, _)| agent.settings.token.as_deref());
     let named = matches.try_get_one::<String>(ADDR).ok().flatten().map(|addr| {

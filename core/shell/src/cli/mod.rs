@@ -28,6 +28,7 @@ mod public_address;
 mod revoke;
 mod screen;
 mod server;
+mod service;
 mod status;
 mod table;
 mod tls;
@@ -106,6 +107,7 @@ fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         Some(("profile", matches)) => login::profile(matches),
         Some(("doctor", matches)) => doctor::run::<P>(matches),
         Some(("forward", matches)) => forward::run::<P>(matches),
+        Some(("service", matches)) => service::run::<P>(matches),
         Some(("bench", matches)) => bench::run::<P>(matches),
         Some(("cert", matches)) => cert::run::<P>(matches),
         Some(("config", matches)) => config::run(matches),
@@ -137,6 +139,7 @@ fn reject_misplaced_invite(name: &str, matches: &ArgMatches) -> Result<(), Refus
                 | ("login", "invite")
                 | ("token", "name")
                 | ("show", "file")
+                | ("install", "command")
         );
         let mut values = matches.try_get_raw(id).ok().flatten().unwrap_or_default();
         if !takes_token && values.any(|value| contains_invite(&value.to_string_lossy())) {
@@ -166,6 +169,7 @@ fn command(runtime: &'static str) -> Command {
         )
         .subcommand(expose::agent_command())
         .subcommand(forward::command())
+        .subcommand(service::command())
         .subcommand(status::command())
         .subcommand(status::explain::command())
         .subcommands(manage::commands())

@@ -135,7 +135,7 @@ impl<S> Keys<S> {
         self.rows().map(|key| key.name)
     }
 
-    pub(super) fn is_secret(&self, name: &str) -> bool {
+    pub(crate) fn is_secret(&self, name: &str) -> bool {
         self.secret.contains(&name)
     }
 }

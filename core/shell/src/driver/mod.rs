@@ -25,6 +25,7 @@ pub(crate) mod ready;
 mod retransmissions;
 pub(crate) mod sockets;
 pub(crate) mod srv;
+pub(crate) mod stop_request;
 
 use crate::log;
 use crate::sys::clock::Clock;

@@ -145,7 +145,9 @@ pub(crate) async fn run_until_shutdown<P: Platform>(
     let mut signal = ChildWaker::new();
     poll_fn(move |cx| {
         if let (Some(waker), Some((signals, drain))) = (signal.take(cx.waker()), &mut drain) {
-            while signals.poll(&mut Context::from_waker(waker)).is_ready() {
+            while signals.poll(&mut Context::from_waker(waker)).is_ready()
+                || !draining && super::stop_request::is_sent(waker)
+            {
                 if draining {
                     log::forced_exit();
                     log::finish();

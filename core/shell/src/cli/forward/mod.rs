@@ -32,23 +32,14 @@ pub(super) fn command() -> Command {
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     let mut config = Forward::load(FORWARD_KEYS.sources(matches))?.0;
-    let word = |name| matches.get_one::<String>(name);
-    if let Some(endpoint) = word(ENDPOINT) {
-        let endpoint = tcp_endpoint(endpoint).map_err(|why| Refusal(format!("ENDPOINT: {why}")))?;
-        if matches.get_flag(STDIO) {
-            config.warnings.iter().for_each(Warning::print);
-            if let Some(profile) = &config.login {
-                log::write_stderr(&format!("using profile {} ({})", profile.name, profile.url));
-            }
-            return stdio::run::<P>(&config, &endpoint);
+    if let Some(endpoint) = endpoint(matches)?.filter(|_| matches.get_flag(STDIO)) {
+        config.warnings.iter().for_each(Warning::print);
+        if let Some(profile) = &config.login {
+            log::write_stderr(&format!("using profile {} ({})", profile.name, profile.url));
         }
-        let addr = word(ADDR).ok_or_else(|| Refusal(INCOMPLETE.into()))?;
-        let addr = local_addresses(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
-        config.listeners = vec![(endpoint, addr)];
+        return stdio::run::<P>(&config, &endpoint);
     }
-    if config.listeners.is_empty() {
-        return Err(Refusal(INCOMPLETE.into()).into());
-    }
+    set_listeners(&mut config, matches)?;
     log::start(config.logs);
     config.warnings.iter().for_each(Warning::log);
     if let Some(profile) = &config.login {
@@ -56,6 +47,24 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     process::raise_descriptors();
     Ok(Ports::bind(config)?.run::<P>(true)?)
+}
+
+/// Replaces the listeners with the one on the command line, if any. Fails if there is no listener.
+pub(super) fn set_listeners(config: &mut Forward, matches: &ArgMatches) -> Result<(), Refusal> {
+    if let Some(endpoint) = endpoint(matches)? {
+        let addr = matches.get_one::<String>(ADDR).ok_or_else(|| Refusal(INCOMPLETE.into()))?;
+        let addr = local_addresses(addr).map_err(|why| Refusal(format!("PORT: {why}")))?;
+        config.listeners = vec![(endpoint, addr)];
+    }
+    if config.listeners.is_empty() {
+        return Err(Refusal(INCOMPLETE.into()));
+    }
+    Ok(())
+}
+
+fn endpoint(matches: &ArgMatches) -> Result<Option<EndpointId>, Refusal> {
+    let endpoint = matches.get_one::<String>(ENDPOINT).map(|name| tcp_endpoint(name));
+    endpoint.transpose().map_err(|why| Refusal(format!("ENDPOINT: {why}")))
 }
 
 /// Returns the name that `pico tcp --name ENDPOINT` registers for this user, if it differs.

@@ -1,0 +1,164 @@
+//! Validates a service's command before the installation. A child process loads the configuration
+//! with the service's account, directory and environment.
+
+use super::account::Account;
+use super::invocation::{Invocation, innermost};
+use super::{CHECK, CONFIG, RUN_AS};
+use crate::cli::expose::{self, Form};
+use crate::cli::watch::Watch;
+use crate::cli::{cert::quoted, forward};
+use crate::config::{AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting};
+use crate::config::{Warning, positive};
+use crate::log;
+use crate::run::Failure;
+use clap::ArgMatches;
+use serde::{Deserialize, Serialize};
+use std::io;
+use std::path::{self, Path, PathBuf};
+use std::process::Output;
+use std::time::Duration;
+
+/// The facts about a configuration that affect its service.
+#[derive(Default, Serialize, Deserialize)]
+pub(super) struct Needs {
+    /// The profile that supplies the server.
+    pub(super) profile: Option<String>,
+    /// The public URL, if the command exposes one HTTP service and the profile has the domain.
+    pub(super) url: Option<String>,
+    pub(super) grace_period: Duration,
+    pub(super) state_directory: Option<PathBuf>,
+    /// The other directories that the command writes to.
+    pub(super) writable: Vec<PathBuf>,
+    /// The lowest port that a key makes the command listen on.
+    pub(super) lowest_port: Option<u16>,
+    /// Whether a setting names a file in a temporary directory.
+    pub(super) uses_tmp: bool,
+}
+
+/// Runs the check, and prints its warnings.
+pub(super) fn run(
+    program: &Path,
+    command: &Invocation,
+    account: &Account,
+) -> Result<Needs, Failure> {
+    let attempt = |group| {
+        let mut child = account.command(program, group);
+        // Windows programs need the system's variables, which its services also receive.
+        if cfg!(unix) {
+            child.env_clear();
+        }
+        child.args(["service", CHECK]).args(&command.arguments);
+        child.envs(&command.environment).current_dir(&command.directory).output()
+    };
+    let groups = account.groups();
+    let is_valid = |it: &io::Result<Output>| it.as_ref().is_ok_and(|it| it.status.success());
+    let mut attempts = groups.iter().copied().map(attempt);
+    let first = attempts.next().unwrap_or_else(|| attempt(None));
+    let result = if is_valid(&first) { first } else { attempts.find(is_valid).unwrap_or(first) };
+    let user = &account.name;
+    let output = result.map_err(|why| {
+        let (program, directory) = (quoted(program), quoted(&command.directory));
+        Refusal(format!(
+            "the user {user} cannot run {program} in {directory}: {why}; copy the program to \
+             /usr/local/bin, change the directory, or pass --{RUN_AS}"
+        ))
+    })?;
+    let messages = String::from_utf8_lossy(&output.stderr);
+    let mut lines: Vec<_> =
+        messages.lines().map(|line| line.strip_prefix("pico: ").unwrap_or(line)).collect();
+    if output.status.success() {
+        log::write_stderr(&lines.join("\n"));
+        return Ok(serde_json::from_slice(&output.stdout).map_err(io::Error::other)?);
+    }
+    let hint = format!("the service would run as {user}; to use another account, pass --{RUN_AS}");
+    if groups != [None] {
+        lines.push(&hint);
+    }
+    let ended = format!("the check of the command failed: {}", output.status);
+    Err(Refusal(if lines.is_empty() { ended } else { lines.join("\n") }).into())
+}
+
+/// Loads the configuration of a command, and prints its [`Needs`]. This runs in the child process.
+pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
+    let (path, matches) = innermost(matches);
+    let (settings, needs) = match path[..] {
+        ["forward"] => forwarder(matches)?,
+        ["agent", name] => agent(name, Form::Long, matches)?,
+        [name @ ("http" | "tcp")] => agent(name, Form::Short, matches)?,
+        _ => (Kind::Server.settings(matches, true)?, Needs::default()),
+    };
+    let value = |key: &str| settings.iter().find(|it| it.key == key).map(|it| it.value.as_str());
+    let file = |key: &str| path::absolute(value(key)?).ok();
+    let parent = |key| Some(file(key)?.parent()?.to_owned());
+    let addresses = settings.iter().filter(|it| it.key.ends_with("-addr"));
+    let addresses = addresses.filter(|it| !it.key.contains("advertise"));
+    let ports = addresses.filter_map(|it| it.value.rsplit(':').next()?.parse().ok());
+    let needs = Needs {
+        grace_period: value("grace-period").and_then(|it| positive(it).ok()).unwrap_or_default(),
+        state_directory: file("state-dir"),
+        writable: WRITTEN_FILES.into_iter().filter_map(parent).collect(),
+        lowest_port: ports.filter(|port| *port != 0).min(),
+        uses_tmp: settings.iter().any(|it| it.value.contains("/tmp/")),
+        ..needs
+    };
+    #[cfg(unix)]
+    needs.state_directory.as_deref().map_or(Ok(()), require_access)?;
+    log::write_stdout(&serde_json::to_string(&needs).map_err(io::Error::other)?)?;
+    Ok(())
+}
+
+fn agent(name: &str, form: Form, matches: &ArgMatches) -> Result<(Vec<Setting>, Needs), Refusal> {
+    if name == "start" && !matches.contains_id(CONFIG) {
+        return Err(Refusal("agent start requires --config FILE with a list of listeners".into()));
+    }
+    if name != "http" && std::env::var_os("PICO_BASIC_AUTH").is_some() {
+        return Err(Refusal("PICO_BASIC_AUTH applies only to the command http; unset it".into()));
+    }
+    let (_, settings) = Agent::load(AGENT_KEYS.sources(matches), false)?;
+    require_server(&settings, "connect.url")?;
+    let (agent, _) = expose::settings(name, form, matches)?;
+    Watch::of(matches)?;
+    agent.warnings().iter().for_each(Warning::print);
+    let profile = agent.login.map(|login| login.name);
+    let url = profile.clone().filter(|_| name == "http").and_then(|profile| {
+        let pattern = Selection::Variable(profile).load().ok()??.1.public_url?;
+        Some(pattern.replacen('*', agent.settings.listeners.first()?.endpoint.as_str(), 1))
+    });
+    Ok((settings, Needs { profile, url, ..Needs::default() }))
+}
+
+fn forwarder(matches: &ArgMatches) -> Result<(Vec<Setting>, Needs), Refusal> {
+    let (mut config, settings) = Forward::load(FORWARD_KEYS.sources(matches))?;
+    forward::set_listeners(&mut config, matches)?;
+    require_server(&settings, "url")?;
+    config.warnings.iter().for_each(Warning::print);
+    Ok((settings, Needs { profile: config.login.map(|login| login.name), ..Needs::default() }))
+}
+
+/// Rejects the default server. After a later `pico login`, a restart would otherwise move the
+/// service to that profile's server, which may be public.
+fn require_server(settings: &[Setting], key: &str) -> Result<(), Refusal> {
+    if settings.iter().any(|it| it.key == key && it.from == "default") {
+        return Err(Refusal(format!("a service needs a server; run pico login, or pass --{key}")));
+    }
+    Ok(())
+}
+
+/// Rejects a state directory of another user, such as the one that `sudo pico server` has created.
+#[cfg(unix)]
+fn require_access(directory: &Path) -> Result<(), Refusal> {
+    use rustix::fs::{Access, access};
+    let is_denied =
+        access(directory, Access::READ_OK | Access::WRITE_OK) == Err(rustix::io::Errno::ACCESS);
+    // systemd changes the owner of its own state directory.
+    if is_denied && directory != Path::new(super::systemd::STATE_DIRECTORY) {
+        let (user, directory) = (Account::current().name, quoted(directory));
+        return Err(Refusal(format!(
+            "state-dir: {user} cannot write to {directory}; run sudo chown -R {user} {directory}"
+        )));
+    }
+    Ok(())
+}
+
+/// The keys that name a file that Pico creates.
+const WRITTEN_FILES: [&str; 2] = ["cluster.revocations-file", "access-log.file"];

@@ -1,0 +1,219 @@
+//! The interface of service managers, and the choice of one.
+
+use super::account::{Account, is_root, sudo_user};
+use super::check::Needs;
+use super::launchd::{self, Launchd};
+use super::record::{Record, ServiceDirectory, full_name};
+use super::step::Step;
+use super::systemd::{self, Systemd};
+use super::windows::{self, Windows};
+use super::{DRY_RUN, MANAGER, ROOT, SYSTEM, USER};
+use crate::config::Refusal;
+use clap::ArgMatches;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{env, fs};
+
+/// A service manager in one [`Scope`].
+pub(super) trait Manager {
+    fn scope(&self) -> Scope;
+
+    /// Returns the parent of the services' directories.
+    fn services(&self) -> PathBuf;
+
+    /// Fails if the manager has a service `name` that `pico service` has not installed.
+    fn check_ownership(&self, name: &str) -> Result<(), Refusal>;
+
+    /// Returns the steps that install and start a service, or replace and restart it.
+    fn install(&self, service: &Service) -> Result<Vec<Step>, Refusal>;
+
+    /// Returns the steps that stop and remove a service.
+    fn uninstall(&self, name: &str) -> Vec<Step>;
+
+    fn state(&self, name: &str) -> State;
+
+    /// Returns the command or the file that shows the log.
+    fn log(&self, name: &str) -> String {
+        self.directory(name).log().display().to_string()
+    }
+
+    fn directory(&self, name: &str) -> ServiceDirectory {
+        ServiceDirectory(self.services().join(name))
+    }
+
+    /// Returns the names of the installed services, in order.
+    fn names(&self) -> Vec<String> {
+        let entries = fs::read_dir(self.services()).into_iter().flatten().flatten();
+        let names = entries.filter_map(|entry| entry.file_name().into_string().ok());
+        let mut names: Vec<_> = names.filter(|it| full_name(it).as_ref() == Ok(it)).collect();
+        names.sort_unstable();
+        names
+    }
+}
+
+/// A validated service. Its paths are UTF-8, and have no control characters.
+pub(super) struct Service {
+    pub(super) name: String,
+    pub(super) program: PathBuf,
+    pub(super) record: Record,
+    pub(super) environment: BTreeMap<String, String>,
+    pub(super) account: Account,
+    pub(super) needs: Needs,
+}
+
+/// Whether a service belongs to the machine or to one account.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Scope {
+    System,
+    User,
+}
+
+/// What a service is doing.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum State {
+    Running,
+    /// The process has exited, and the manager is about to start it again.
+    Restarting,
+    Stopped,
+    /// The manager cannot be queried.
+    Unknown,
+}
+
+/// The flags of a subcommand, which `install` also accepts after the service's command.
+pub(super) struct Flags<'a>(pub(super) Vec<&'a ArgMatches>);
+
+impl Scope {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::System => SYSTEM,
+            Self::User => USER,
+        }
+    }
+}
+
+impl State {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            Self::Running => "running",
+            Self::Restarting => "restarting",
+            Self::Stopped => "stopped",
+            Self::Unknown => "unknown",
+        }
+    }
+}
+
+impl Flags<'_> {
+    pub(super) fn is_set(&self, id: &str) -> bool {
+        self.all::<bool>(id).contains(&true)
+    }
+
+    pub(super) fn get<T: Clone + Send + Sync + 'static>(&self, id: &str) -> Option<T> {
+        self.all(id).pop()
+    }
+
+    pub(super) fn all<T: Clone + Send + Sync + 'static>(&self, id: &str) -> Vec<T> {
+        let given = self.0.iter().filter_map(|matches| matches.try_get_many::<T>(id).ok()?);
+        given.flatten().cloned().collect()
+    }
+
+    pub(super) fn manager_name(&self) -> String {
+        self.get(MANAGER).unwrap_or_else(|| NATIVE.into())
+    }
+
+    /// Returns the manager with which to install a service.
+    pub(super) fn manager(&self) -> Result<Box<dyn Manager>, Refusal> {
+        let is_system = is_root() || self.manager_name() == windows::NAME;
+        self.open(self.scope()?.unwrap_or(if is_system { Scope::System } else { Scope::User }))
+    }
+
+    /// Returns the managers in which to look for services.
+    pub(super) fn managers(&self) -> Result<Vec<Box<dyn Manager>>, Refusal> {
+        if let Some(scope) = self.scope()? {
+            return Ok(vec![self.open(scope)?]);
+        }
+        let user = self.open(Scope::User).ok().filter(|_| sudo_user().is_none());
+        Ok([self.open(Scope::System)?].into_iter().chain(user).collect())
+    }
+
+    /// Fails if this process is not allowed to change the services of `manager`.
+    pub(super) fn check_privileges(&self, manager: &dyn Manager) -> Result<(), Refusal> {
+        let needs_root = manager.scope() == Scope::System && self.get::<PathBuf>(ROOT).is_none();
+        if cfg!(unix) && needs_root && !is_root() {
+            return Err(Refusal("a system service requires root; run this with sudo".into()));
+        }
+        Ok(())
+    }
+
+    fn scope(&self) -> Result<Option<Scope>, Refusal> {
+        match (self.is_set(SYSTEM), self.is_set(USER)) {
+            (true, true) => Err(Refusal(format!("--{SYSTEM} conflicts with --{USER}"))),
+            (false, true) if sudo_user().is_some() => {
+                Err(Refusal(format!("--{USER} would use the services of root; omit sudo")))
+            }
+            (true, false) => Ok(Some(Scope::System)),
+            (false, true) => Ok(Some(Scope::User)),
+            (false, false) => Ok(None),
+        }
+    }
+
+    fn open(&self, scope: Scope) -> Result<Box<dyn Manager>, Refusal> {
+        let (name, root) = (self.manager_name(), self.get::<PathBuf>(ROOT));
+        if name != NATIVE && root.is_none() && !self.is_set(DRY_RUN) {
+            return Err(Refusal(format!(
+                "--{MANAGER}: this system uses {NATIVE}; add --{DRY_RUN} to print the steps"
+            )));
+        }
+        let base = match scope {
+            Scope::System => root.unwrap_or_else(|| "/".into()),
+            Scope::User if name == windows::NAME => {
+                return Err(Refusal(format!("--{USER}: Windows has only system services")));
+            }
+            Scope::User => user_base(name == systemd::NAME)?,
+        };
+        super::invocation::plain(&base)?;
+        Ok(match name.as_str() {
+            systemd::NAME => Box::new(Systemd::new(scope, base)),
+            launchd::NAME => Box::new(Launchd::new(scope, &base)),
+            _ => Box::new(Windows::new()),
+        })
+    }
+}
+
+/// Fails if `file` exists, unless it is a regular file with Pico's marker.
+pub(super) fn check_marker(file: &Path) -> Result<(), Refusal> {
+    let Ok(metadata) = file.symlink_metadata() else { return Ok(()) };
+    if metadata.is_file() && fs::read_to_string(file).is_ok_and(|text| text.contains(MARKER)) {
+        return Ok(());
+    }
+    Err(foreign(&file.display().to_string()))
+}
+
+/// Returns the error for a service that Pico must not change.
+pub(super) fn foreign(what: &str) -> Refusal {
+    Refusal(format!(
+        "{what} was not written by pico service; remove it, or install with another --service-name"
+    ))
+}
+
+/// Returns the user's configuration directory if `is_xdg`, and otherwise the home directory.
+fn user_base(is_xdg: bool) -> Result<PathBuf, Refusal> {
+    let variable = |name| env::var_os(name).map(PathBuf::from).filter(|it| it.is_absolute());
+    let home = variable("HOME");
+    let base = if is_xdg {
+        variable("XDG_CONFIG_HOME").or(home.map(|it| it.join(".config")))
+    } else {
+        home
+    };
+    base.ok_or_else(|| Refusal("cannot find the home directory; set HOME".into()))
+}
+
+/// The comment by which Pico recognizes its files. It must not change between versions.
+pub(super) const MARKER: &str = "Written by pico service install.";
+
+const NATIVE: &str = if cfg!(windows) {
+    windows::NAME
+} else if cfg!(target_os = "macos") {
+    launchd::NAME
+} else {
+    systemd::NAME
+};

@@ -1,0 +1,157 @@
+//! `pico service`: runs a command at boot, under the system's service manager (`spec/service.md`).
+
+mod account;
+mod check;
+mod install;
+mod invocation;
+mod launchd;
+mod manager;
+mod record;
+#[cfg(windows)]
+mod scm;
+mod status;
+mod step;
+mod supervisor;
+mod systemd;
+mod windows;
+
+use super::{flag, option, path_parser};
+use crate::config::Refusal;
+use crate::run::Failure;
+use crate::sys::platform::Platform;
+use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
+use std::path::PathBuf;
+
+/// Defines `pico service`.
+pub(super) fn command() -> Command {
+    let words = Arg::new(COMMAND)
+        .value_name("COMMAND")
+        .num_args(1..)
+        .trailing_var_arg(true)
+        .help("server, http, tcp, agent or forward, with its arguments [default: server]");
+    let name = Arg::new(NAME).value_name("NAME");
+    let install = Command::new("install")
+        .about("Start a command now and at every boot, and restart it if it fails")
+        .after_help(EXAMPLES)
+        .after_long_help(format!("{NOTES}\n\n{EXAMPLES}"))
+        .arg(words.clone())
+        .arg(
+            option(CONFIG, "FILE", "Run the server, agent or forwarder that this file configures")
+                .value_hint(ValueHint::FilePath)
+                .conflicts_with(COMMAND),
+        )
+        .args(install_flags());
+    let uninstall = Command::new("uninstall")
+        .about("Stop and remove a service")
+        .arg(name.clone().help("Name of the service; optional if there is only one"))
+        .arg(dry_run())
+        .args(manager_flags());
+    let status = Command::new("status")
+        .about("List the installed services and their states")
+        .visible_alias("list")
+        .arg(name.help("Show only this service, and exit with status 1 unless it is running"))
+        .arg(flag(JSON, "Print JSON"))
+        .args(manager_flags());
+    let directory = Arg::new(DIRECTORY).value_parser(path_parser()).required(true);
+    Command::new("service")
+        .about("Run a server or an agent in the background, and at boot")
+        .after_help(EXAMPLES)
+        .subcommands([install, uninstall, status])
+        // Only service managers and Pico itself run the following commands.
+        .subcommand(Command::new(RUN).hide(true).arg(directory))
+        .subcommands([CHECK, EXEC].map(|name| Command::new(name).hide(true).arg(words.clone())))
+}
+
+pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
+    let pico = || super::command(P::NAME);
+    match matches.subcommand() {
+        Some(("install", matches)) => install::install(matches, &pico()),
+        Some(("uninstall", matches)) => install::uninstall(matches),
+        Some(("status", matches)) => status::run(matches),
+        Some((RUN, matches)) => {
+            let directory = matches.get_one::<PathBuf>(DIRECTORY).cloned().unwrap_or_default();
+            #[cfg(windows)]
+            return Ok(scm::dispatch(directory)?);
+            #[cfg(not(windows))]
+            Ok(supervisor::run::<P>(&directory)?)
+        }
+        Some((CHECK, matches)) => check::report(&invocation::parse(&pico(), &words(matches))?),
+        Some((EXEC, matches)) => {
+            let matches = invocation::parse(&pico(), &words(matches))?;
+            supervisor::drain_at_end_of_input()?;
+            super::run::<P>(&matches)
+        }
+        Some(_) | None => {
+            let why = "expected install, uninstall or status; see pico service --help";
+            Err(Refusal(why.into()).into())
+        }
+    }
+}
+
+/// Returns the command line that follows the subcommand.
+fn words(matches: &ArgMatches) -> Vec<String> {
+    matches.get_many::<String>(COMMAND).unwrap_or_default().cloned().collect()
+}
+
+/// Defines the flags of `install`, which can stand before or after the command.
+fn install_flags() -> Vec<Arg> {
+    let mut all = vec![
+        option(SERVICE_NAME, "NAME", "Name of the service [default: derived from the command]"),
+        option(RUN_AS, "USER", "Account for a system service [default: the user of sudo]"),
+        option(ENV, "NAME", "Also pass this environment variable to the service")
+            .action(ArgAction::Append),
+        flag(REPLACE, "Replace a service that has the same name and another command"),
+        dry_run(),
+    ];
+    all.extend(manager_flags());
+    all
+}
+
+fn manager_flags() -> [Arg; 4] {
+    [
+        flag(SYSTEM, "Use the system's services [default for root]"),
+        flag(USER, "Use your own account's services").conflicts_with(SYSTEM),
+        option(MANAGER, "MANAGER", "Service manager; another system's requires --dry-run")
+            .value_parser([systemd::NAME, launchd::NAME, windows::NAME]),
+        // For tests, which also replace the manager's programs.
+        option(ROOT, "DIR", "Prefix of all paths").value_parser(path_parser()).hide(true),
+    ]
+}
+
+fn dry_run() -> Arg {
+    flag(DRY_RUN, "Print the files and commands, and change nothing").alias("print")
+}
+
+const RUN: &str = "run";
+const CHECK: &str = "check";
+const EXEC: &str = "exec";
+const COMMAND: &str = "command";
+const CONFIG: &str = "config";
+const DIRECTORY: &str = "directory";
+const DRY_RUN: &str = "dry-run";
+const ENV: &str = "env";
+const JSON: &str = "json";
+const MANAGER: &str = "manager";
+const NAME: &str = "name";
+const REPLACE: &str = "replace";
+const ROOT: &str = "root";
+const RUN_AS: &str = "run-as";
+const SERVICE_NAME: &str = "service-name";
+const SYSTEM: &str = "system";
+const USER: &str = "user";
+
+const NOTES: &str = "\
+Uses systemd, launchd or the Windows service manager. The command is validated first. The service
+keeps the current directory, profile and PICO_* variables. Tokens and passwords are stored in a
+private file. With sudo, an agent runs as the user of sudo, and a server as the owner of its
+configuration file.";
+
+const EXAMPLES: &str = "\
+Examples:
+  sudo pico service install
+      In the directory of pico init, run the server
+  pico service install http 3000 --name shop
+      Keep localhost:3000 online, with the current login
+  pico service install --dry-run agent start --config agent.yaml
+  pico service status
+  pico service uninstall shop";

@@ -1,0 +1,105 @@
+//! The directory in which Pico stores a service's command, environment and log.
+
+use super::step::Step;
+use crate::cli::cert::quoted;
+use crate::config::Refusal;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use std::{fs, io};
+
+/// The description of an installed service, which all users can read.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) arguments: Vec<String>,
+    pub(super) directory: PathBuf,
+    /// The names of Pico's variables in the private environment.
+    pub(super) variables: Vec<String>,
+    /// The time to wait for a graceful shutdown.
+    pub(super) stop_seconds: u64,
+}
+
+/// The directory of one service.
+pub(super) struct ServiceDirectory(pub(super) PathBuf);
+
+impl Record {
+    /// Returns the command as a user would type it.
+    pub(super) fn command_line(&self) -> String {
+        let words: Vec<_> = self.arguments.iter().map(|word| quoted(Path::new(word))).collect();
+        format!("pico {}", words.join(" "))
+    }
+
+    /// Returns whether `other` differs at most in the values of its variables.
+    pub(super) fn is_same_command(&self, other: &Self) -> bool {
+        self.arguments == other.arguments
+            && self.directory == other.directory
+            && self.variables == other.variables
+    }
+
+    pub(super) fn stop_timeout(&self) -> Duration {
+        Duration::from_secs(self.stop_seconds)
+    }
+}
+
+impl ServiceDirectory {
+    /// Returns the subdirectory that other users cannot read.
+    pub(super) fn private(&self) -> PathBuf {
+        self.0.join("private")
+    }
+
+    pub(super) fn log(&self) -> PathBuf {
+        self.private().join("pico.log")
+    }
+
+    pub(super) fn record(&self) -> io::Result<Record> {
+        read(&self.0.join(RECORD))
+    }
+
+    pub(super) fn environment(&self) -> io::Result<BTreeMap<String, String>> {
+        read(&self.private().join(ENVIRONMENT))
+    }
+
+    /// Returns the step that stores `record`.
+    pub(super) fn write_record(&self, record: &Record) -> Step {
+        Step::write(self.0.join(RECORD), json(record))
+    }
+
+    /// Returns the step that stores the environment for `pico service run`.
+    pub(super) fn write_environment(
+        &self,
+        environment: &BTreeMap<String, String>,
+        owner: Option<u32>,
+    ) -> Step {
+        Step::write_secret(self.private().join(ENVIRONMENT), json(environment), environment, owner)
+    }
+}
+
+/// Returns the name of a service as its manager knows it, which starts with `pico-`.
+pub(super) fn full_name(name: &str) -> Result<String, Refusal> {
+    let name = name.strip_suffix(".service").unwrap_or(name);
+    let short = name.strip_prefix(PREFIX).unwrap_or(name).to_ascii_lowercase();
+    let is_valid = (1..=NAME_MAX).contains(&short.len())
+        && short.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+    is_valid.then(|| format!("{PREFIX}{short}")).ok_or_else(|| {
+        Refusal(format!("expected a service name of 1 to {NAME_MAX} letters, digits, '-' or '_'"))
+    })
+}
+
+fn read<T: serde::de::DeserializeOwned>(file: &Path) -> io::Result<T> {
+    let failure = |why: &dyn std::fmt::Display| {
+        io::Error::other(format!("cannot read {}: {why}", file.display()))
+    };
+    // A JSON error may quote a secret.
+    serde_json::from_slice(&fs::read(file).map_err(|why| failure(&why))?)
+        .map_err(|_| failure(&"the file is damaged; install the service again"))
+}
+
+fn json(value: &impl Serialize) -> String {
+    serde_json::to_string_pretty(value).expect("the paths were checked to be UTF-8") + "\n"
+}
+
+pub(super) const NAME_MAX: usize = 64;
+const PREFIX: &str = "pico-";
+const RECORD: &str = "service.json";
+const ENVIRONMENT: &str = "environment.json";

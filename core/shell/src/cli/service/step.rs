@@ -1,0 +1,184 @@
+//! The changes that install or remove a service. `--dry-run` prints them instead.
+
+use crate::cli::cert::quoted;
+use crate::config::create_private;
+use crate::log;
+use std::collections::BTreeMap;
+use std::fs::{self, DirBuilder, File};
+use std::io::{self, Write as _};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+
+/// One change to the system.
+pub(super) struct Step {
+    /// The text for `--dry-run`. It contains no secret.
+    pub(super) description: String,
+    action: Box<dyn FnOnce() -> io::Result<()>>,
+}
+
+impl Step {
+    pub(super) fn new(
+        description: String,
+        action: impl FnOnce() -> io::Result<()> + 'static,
+    ) -> Self {
+        Self { description, action: Box::new(action) }
+    }
+
+    /// Runs a program, which must succeed.
+    pub(super) fn run(words: &[&str]) -> Self {
+        let words: Vec<_> = words.iter().map(|&word| word.to_owned()).collect();
+        Self::new(format!("# Run {}", command_line(&words)), move || output(&words).map(drop))
+    }
+
+    /// Creates or replaces a file that all users can read.
+    pub(super) fn write(file: PathBuf, text: String) -> Self {
+        Self::new(format!("# Write {}:\n{text}", quoted(&file)), move || {
+            let written = replace(&file, &text, |new| set_mode(new, 0o644));
+            written.map_err(|why| failure("write", &file, &why))
+        })
+    }
+
+    /// Creates or replaces a file with `variables` that only `owner` can read.
+    pub(super) fn write_secret(
+        file: PathBuf,
+        text: String,
+        variables: &BTreeMap<String, String>,
+        owner: Option<u32>,
+    ) -> Self {
+        let names = variables.keys().cloned().collect::<Vec<_>>().join(", ");
+        Self::new(format!("# Write the private file {} with {names}", quoted(&file)), move || {
+            let written = replace(&file, &text, |new| set_owner(new, owner));
+            written.map_err(|why| failure("write", &file, &why))
+        })
+    }
+
+    /// Creates a directory that, on Unix, only `owner` can enter.
+    pub(super) fn private_directory(path: PathBuf, owner: Option<u32>) -> Self {
+        Self::new(format!("# Create the private directory {}", quoted(&path)), move || {
+            let created = create_directories(&path, 0o700).and_then(|()| {
+                if cfg!(unix) { set_owner(&File::open(&path)?, owner) } else { Ok(()) }
+            });
+            created.map_err(|why| failure("create", &path, &why))
+        })
+    }
+
+    /// Removes a file or a directory, if it exists.
+    pub(super) fn remove(path: PathBuf) -> Self {
+        Self::new(format!("# Remove {}", quoted(&path)), move || {
+            match if path.is_dir() { fs::remove_dir_all(&path) } else { fs::remove_file(&path) } {
+                Err(why) if why.kind() != io::ErrorKind::NotFound => {
+                    Err(failure("remove", &path, &why))
+                }
+                Ok(()) | Err(_) => Ok(()),
+            }
+        })
+    }
+
+    /// Adds advice to the step's error.
+    pub(super) fn with_hint(self, hint: &'static str) -> Self {
+        let Self { description, action } = self;
+        Self::new(description, move || {
+            action().map_err(|why| io::Error::other(format!("{why}\n{hint}")))
+        })
+    }
+
+    /// Turns the step's error into a warning.
+    pub(super) fn optional(self) -> Self {
+        let Self { description, action } = self;
+        Self::new(description, move || {
+            if let Err(why) = action() {
+                log::write_stderr(&format!("warning: {why}"));
+            }
+            Ok(())
+        })
+    }
+
+    pub(super) fn apply(self) -> io::Result<()> {
+        (self.action)()
+    }
+}
+
+/// Runs a program, and returns its standard output without surrounding whitespace.
+pub(super) fn output(words: &[impl AsRef<str>]) -> io::Result<String> {
+    let failed = |why: &str| io::Error::other(format!("{} failed: {why}", command_line(words)));
+    let mut rest = words.iter().map(AsRef::<str>::as_ref);
+    let output = Command::new(rest.next().unwrap_or_default()).args(rest).output();
+    let output = output.map_err(|why| failed(&why.to_string()))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).trim().into());
+    }
+    Err(match String::from_utf8_lossy(&output.stderr).trim() {
+        "" => failed(&output.status.to_string()),
+        why => failed(why),
+    })
+}
+
+/// Polls until `is_done`, for at most `timeout`. Returns whether the condition holds.
+pub(super) fn wait_until(timeout: Duration, mut is_done: impl FnMut() -> bool) -> bool {
+    let mut left = timeout;
+    while !is_done() {
+        let Some(rest) = left.checked_sub(POLL_INTERVAL) else { return false };
+        left = rest;
+        pause(POLL_INTERVAL);
+    }
+    true
+}
+
+#[expect(clippy::disallowed_methods, reason = "service managers report no event to wait for")]
+pub(super) fn pause(duration: Duration) {
+    std::thread::sleep(duration);
+}
+
+fn command_line(words: &[impl AsRef<str>]) -> String {
+    words.iter().map(|word| quoted(Path::new(word.as_ref()))).collect::<Vec<_>>().join(" ")
+}
+
+/// Replaces a file atomically. The new file is private until `prepare` changes that.
+fn replace(file: &Path, text: &str, prepare: impl Fn(&File) -> io::Result<()>) -> io::Result<()> {
+    file.parent().map_or(Ok(()), |parent| create_directories(parent, 0o755))?;
+    let temporary = file.with_file_name(format!(".pico-{}", std::process::id()));
+    let _ = fs::remove_file(&temporary);
+    let written = create_private(&temporary).and_then(|mut new| {
+        new.write_all(text.as_bytes())?;
+        prepare(&new)?;
+        new.sync_all()
+    });
+    written.and_then(|()| fs::rename(&temporary, file)).inspect_err(|_| {
+        let _ = fs::remove_file(&temporary);
+    })
+}
+
+/// Creates a missing directory with `mode`, whatever the umask, and its parents for all to read.
+fn create_directories(path: &Path, mode: u32) -> io::Result<()> {
+    if path.is_dir() || path.as_os_str().is_empty() {
+        return Ok(());
+    }
+    path.parent().map_or(Ok(()), |parent| create_directories(parent, 0o755))?;
+    DirBuilder::new().create(path)?;
+    if cfg!(unix) { set_mode(&File::open(path)?, mode) } else { Ok(()) }
+}
+
+#[cfg_attr(not(unix), expect(clippy::unnecessary_wraps, reason = "only Unix has modes"))]
+fn set_mode(file: &File, mode: u32) -> io::Result<()> {
+    #[cfg(unix)]
+    file.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(mode))?;
+    #[cfg(not(unix))]
+    let _ = (file, mode);
+    Ok(())
+}
+
+#[cfg_attr(not(unix), expect(clippy::unnecessary_wraps, reason = "only Unix has user IDs"))]
+fn set_owner(file: &File, owner: Option<u32>) -> io::Result<()> {
+    #[cfg(unix)]
+    std::os::unix::fs::fchown(file, owner, None)?;
+    #[cfg(not(unix))]
+    let _ = (file, owner);
+    Ok(())
+}
+
+fn failure(verb: &str, path: &Path, why: &io::Error) -> io::Error {
+    io::Error::other(format!("cannot {verb} {}: {why}", path.display()))
+}
+
+const POLL_INTERVAL: Duration = Duration::from_millis(200);

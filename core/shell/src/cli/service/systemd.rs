@@ -1,0 +1,311 @@
+//! Services of systemd. The units follow those in `docs/deploy/systemd`.
+
+use super::account::user_id;
+use super::manager::{MARKER, Manager, Scope, Service, State, check_marker, foreign};
+use super::step::{Step, output};
+use crate::cli::cert::quoted;
+use crate::config::Refusal;
+use crate::log;
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::{fs, io};
+
+/// The system's or a user's instance of systemd.
+pub(super) struct Systemd {
+    scope: Scope,
+    /// The root directory, or the user's configuration directory.
+    base: PathBuf,
+}
+
+impl Systemd {
+    pub(super) fn new(scope: Scope, base: PathBuf) -> Self {
+        Self { scope, base }
+    }
+
+    fn unit_file(&self, name: &str) -> PathBuf {
+        let units = self.select("etc/systemd/system", "systemd/user");
+        self.base.join(units).join(format!("{name}.service"))
+    }
+
+    fn systemctl<'a>(&self, words: &[&'a str]) -> Vec<&'a str> {
+        let user = self.select(None, Some("--user"));
+        ["systemctl"].into_iter().chain(user).chain(words.iter().copied()).collect()
+    }
+
+    fn select<T>(&self, system: T, user: T) -> T {
+        match self.scope {
+            Scope::System => system,
+            Scope::User => user,
+        }
+    }
+
+    /// Rejects a service that this instance of systemd cannot start.
+    fn check(&self, service: &Service) -> Result<(), Refusal> {
+        let program = quoted(&service.program);
+        let fix = "copy the program to /usr/local/bin, and run that copy";
+        if cfg!(unix) && service.program.to_string_lossy().contains(['"', '\'', '\\']) {
+            return Err(Refusal(format!("systemd rejects the characters in {program}; {fix}")));
+        }
+        let read = |file| fs::read_to_string(file).ok()?.trim().parse::<u16>().ok();
+        let is_in_home = ["/home", "/root"].iter().any(|home| service.program.starts_with(home));
+        if self.scope == Scope::System && is_in_home && read("/sys/fs/selinux/enforce") == Some(1) {
+            log::write_stderr(&format!("warning: SELinux may not allow {program}; {fix}"));
+        }
+        let unprivileged = read("/proc/sys/net/ipv4/ip_unprivileged_port_start").unwrap_or(1024);
+        match service.needs.lowest_port {
+            Some(port) if self.scope == Scope::User && port < unprivileged => {
+                Err(Refusal(format!(
+                    "a user service cannot listen on port {port}; run this command with sudo, which \
+                 allows the port without running Pico as root"
+                )))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    fn unit(&self, service: &Service, environment: &Path) -> String {
+        let Service { name, record, .. } = service;
+        // systemd expands variables in the arguments, but not in the program's path.
+        let arguments = record.arguments.iter().map(|word| quote(&word.replace('$', "$$")));
+        let command: Vec<_> =
+            [quote(&service.program.to_string_lossy())].into_iter().chain(arguments).collect();
+        let mut directory = record.directory.to_string_lossy().replace('%', "%%");
+        // The setting takes no quotes, and a line must not end with these characters.
+        if directory.ends_with([' ', '\\']) {
+            directory.push('/');
+        }
+        let reloads =
+            record.arguments[0] == "server" || record.arguments.iter().any(|it| it == "--watch");
+        let reload = if reloads { "ExecReload=/bin/kill -HUP $MAINPID\n" } else { "" };
+        // A user's instance has no network target, and lacks the privileges for the sandbox.
+        let network = self.select("Wants=network-online.target\nAfter=network-online.target\n", "");
+        format!(
+            "\
+# {MARKER} To change settings, use systemctl edit.
+[Unit]
+Description=Pico ({name})
+{network}StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+WorkingDirectory={directory}
+EnvironmentFile={environment}
+ExecStart={command}
+{reload}Restart=always
+RestartSec=2s
+TimeoutStopSec={stop}s
+KillMode=mixed
+LimitNOFILE=1048576
+UMask=0077
+{sandbox}
+[Install]
+WantedBy={target}
+",
+            environment = environment.to_string_lossy().replace('%', "%%"),
+            command = command.join(" "),
+            stop = record.stop_seconds,
+            sandbox = self.select(sandbox(service), String::new()),
+            target = self.select("multi-user.target", "default.target"),
+        )
+    }
+}
+
+impl Manager for Systemd {
+    fn scope(&self) -> Scope {
+        self.scope
+    }
+
+    fn services(&self) -> PathBuf {
+        self.base.join(self.select("etc/pico/services", "pico/services"))
+    }
+
+    fn check_ownership(&self, name: &str) -> Result<(), Refusal> {
+        let file = self.unit_file(name);
+        if self.scope == Scope::User || file.symlink_metadata().is_ok() {
+            return check_marker(&file);
+        }
+        // The new file would override a unit in these directories. That is harmless only for a unit
+        // of Pico's package that is not in use.
+        let link = self.unit_file(&format!("multi-user.target.wants/{name}"));
+        for directory in ["run", "usr/local/lib", "usr/lib", "lib"] {
+            let other = self.base.join(format!("{directory}/systemd/system/{name}.service"));
+            let Ok(text) = fs::read_to_string(&other) else { continue };
+            if !text.contains("Documentation=man:pico-") {
+                return Err(foreign(&other.display().to_string()));
+            }
+            if link.is_symlink() {
+                return Err(Refusal(format!(
+                    "the package's unit {name} is enabled; keep using it, or run systemctl disable \
+                     --now {name} first"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    fn install(&self, service: &Service) -> Result<Vec<Step>, Refusal> {
+        self.check(service)?;
+        let Service { name, environment, .. } = service;
+        let (directory, file) = (self.directory(name), self.unit_file(name));
+        let variables = directory.private().join("environment");
+        let unit = self.unit(service, &variables);
+        let mut steps = vec![
+            Step::run(&self.systemctl(&["show", "--property=Version"]))
+                .with_hint(self.select(NO_SYSTEMD, NO_USER_INSTANCE)),
+        ];
+        steps.extend(self.select(create_state_directory(service), None));
+        steps.extend([
+            directory.write_record(&service.record),
+            Step::private_directory(directory.private(), None),
+            Step::write_secret(variables, environment_file(environment), environment, None),
+            Step::write(file.clone(), unit),
+            Step::run(&self.systemctl(&["daemon-reload"])),
+            // With a path, this also works if the user's systemd has another XDG_CONFIG_HOME.
+            Step::run(&self.systemctl(&["enable", &file.to_string_lossy()])),
+        ]);
+        if self.scope == Scope::User {
+            let user = user_id().to_string();
+            let linger = Step::run(&["loginctl", "--no-ask-password", "enable-linger", &user]);
+            steps.push(linger.with_hint(NO_LINGERING).optional());
+        }
+        steps.push(Step::run(&self.systemctl(&["restart", name])));
+        Ok(steps)
+    }
+
+    fn uninstall(&self, name: &str) -> Vec<Step> {
+        let (file, mut steps) = (self.unit_file(name), Vec::new());
+        if file.exists() {
+            steps.extend([
+                Step::run(&self.systemctl(&["stop", name])),
+                Step::run(&self.systemctl(&["disable", name])),
+                Step::remove(file),
+                Step::run(&self.systemctl(&["daemon-reload"])),
+            ]);
+        }
+        steps.push(Step::remove(self.directory(name).0));
+        steps
+    }
+
+    fn state(&self, name: &str) -> State {
+        match output(&self.systemctl(&["show", "--property=ActiveState", name])).as_deref() {
+            Ok("ActiveState=active" | "ActiveState=reloading") => State::Running,
+            Ok("ActiveState=activating") => State::Restarting,
+            Ok(_) => State::Stopped,
+            Err(_) => State::Unknown,
+        }
+    }
+
+    fn log(&self, name: &str) -> String {
+        format!("journalctl {} {name}", self.select("--unit", "--user-unit"))
+    }
+}
+
+/// Returns the settings that confine a system service.
+fn sandbox(service: &Service) -> String {
+    let Service { account, needs, record, .. } = service;
+    let listens = ["server", "forward"].contains(&record.arguments[0].as_str())
+        || needs.lowest_port.is_some_and(|port| port < 1024);
+    let bind = if listens { "CAP_NET_BIND_SERVICE" } else { "" };
+    // Without this capability, root cannot enter another user's directory.
+    let files = if account.id == 0 { " CAP_DAC_OVERRIDE" } else { "" };
+    let mut lines = vec![String::new(), format!("User={}", account.name.replace('%', "%%"))];
+    lines.extend(listens.then(|| format!("AmbientCapabilities={bind}")));
+    lines.push(format!("CapabilityBoundingSet={}", [bind, files].concat().trim()));
+    let mut writable: Vec<_> = needs.writable.iter().collect();
+    match &needs.state_directory {
+        Some(path) if path == Path::new(STATE_DIRECTORY) => {
+            lines.push("StateDirectory=pico\nStateDirectoryMode=0700".into());
+        }
+        other => writable.extend(other),
+    }
+    for path in &writable {
+        lines.push(format!("ReadWritePaths={}", quote(&path.to_string_lossy())));
+    }
+    let mut paths = writable.into_iter().chain([&service.program, &record.directory]);
+    let uses_tmp = needs.uses_tmp
+        || paths.any(|path| path.starts_with("/tmp") || path.starts_with("/var/tmp"))
+        || record.arguments.iter().any(|word| word.contains("/tmp"))
+        || service
+            .environment
+            .iter()
+            .any(|(name, value)| name != "PATH" && value.contains("/tmp/"));
+    lines.extend((!uses_tmp).then(|| "PrivateTmp=yes".to_owned()));
+    lines.join("\n") + SANDBOX
+}
+
+/// Creates the state directory under the service's account, because the sandbox does not allow it.
+fn create_state_directory(service: &Service) -> Option<Step> {
+    let path = service.needs.state_directory.clone();
+    let path = path.filter(|path| path != Path::new(STATE_DIRECTORY) && !path.exists())?;
+    let account = service.account.clone();
+    Some(Step::new(format!("# Create {} as {}", quoted(&path), account.name), move || {
+        let mut mkdir =
+            account.command("mkdir".as_ref(), account.groups().first().copied().flatten());
+        if mkdir.args(["-p", "-m", "700"]).arg(&path).output()?.status.success() {
+            return Ok(());
+        }
+        Err(io::Error::other(format!(
+            "state-dir: the user {} cannot create {}; create it, and make that user its owner",
+            account.name,
+            quoted(&path)
+        )))
+    }))
+}
+
+/// Quotes one word of a setting, as in systemd.syntax(7).
+fn quote(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "/.-_@+,=:".contains(c);
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.into();
+    }
+    format!("\"{}\"", word.replace('\\', "\\\\").replace('"', "\\\"").replace('%', "%%"))
+}
+
+/// Formats the contents of an `EnvironmentFile`, as in systemd.exec(5).
+fn environment_file(variables: &BTreeMap<String, String>) -> String {
+    let mut text = String::new();
+    for (name, value) in variables {
+        text.extend([name.as_str(), "=\""]);
+        for c in value.chars() {
+            text.extend("\\\"$`".contains(c).then_some('\\').into_iter().chain([c]));
+        }
+        text.push_str("\"\n");
+    }
+    text
+}
+
+pub(super) const NAME: &str = "systemd";
+/// The state directory that systemd creates, as for the packaged unit.
+pub(super) const STATE_DIRECTORY: &str = "/var/lib/pico";
+
+const NO_SYSTEMD: &str = "pico service requires systemd on this system; in a container, run the \
+    command directly, with a restart policy";
+const NO_USER_INSTANCE: &str = "a user service requires systemd and a login session; to install a \
+    system service, run this command with sudo";
+const NO_LINGERING: &str = "the service runs only while you are logged in; to start it at boot, \
+    run sudo loginctl enable-linger $USER";
+
+/// The sandbox of the packaged units, except that profiles and folders in `/home` are readable.
+const SANDBOX: &str = "
+NoNewPrivileges=yes
+ProtectSystem=strict
+ProtectHome=read-only
+PrivateDevices=yes
+ProtectClock=yes
+ProtectControlGroups=yes
+ProtectHostname=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+ProtectProc=invisible
+RestrictAddressFamilies=AF_INET AF_INET6 AF_NETLINK AF_UNIX
+RestrictNamespaces=yes
+RestrictRealtime=yes
+RestrictSUIDSGID=yes
+LockPersonality=yes
+MemoryDenyWriteExecute=yes
+SystemCallArchitectures=native
+SystemCallFilter=@system-service
+SystemCallFilter=~@privileged
+SystemCallErrorNumber=EPERM
+";
