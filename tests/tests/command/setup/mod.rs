@@ -5,9 +5,11 @@
 mod ci;
 mod doctor;
 mod init;
+mod install_script;
 mod invite;
 mod management;
 mod profiles;
+mod service;
 mod web_server;
 
 use pico_sim::e2e::{Process, Runtime, Server, dead_address, listening, reserved_address};

@@ -22,13 +22,13 @@ fn vector(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../spec/vectors").join(name)
 }
 
-fn sample_invite(name: &str) -> String {
+pub(super) fn sample_invite(name: &str) -> String {
     let text = fs::read_to_string(vector("invites.txt")).unwrap();
     text.lines().find_map(|line| line.strip_prefix(name)).unwrap().trim().to_owned()
 }
 
 /// Returns a machine whose profiles are a copy of the committed sample.
-fn with_sample(on: &'static Runtime, name: &str) -> Machine {
+pub(super) fn with_sample(on: &'static Runtime, name: &str) -> Machine {
     let machine = Machine::new(on, name);
     fs::create_dir_all(machine.path("config/profiles")).unwrap();
     for file in fs::read_dir(vector("profiles")).unwrap().map(Result::unwrap) {
