@@ -39,6 +39,8 @@ mod folder;
 #[doc(hidden)]
 pub mod auth;
 
+mod login;
+
 pub mod config;
 
 #[doc(hidden)]
@@ -85,6 +87,11 @@ pub mod internal {
     /// The encoding of invites.
     pub mod invite {
         pub use crate::parse::invite::{redact, seal, tokens};
+    }
+
+    /// The rules for the claims of a login provider.
+    pub mod login {
+        pub use crate::login::claims::verified_email;
     }
 
     /// The decisions of the server for folders.

@@ -16,7 +16,7 @@ pub(super) const NO_SIGNING_KEY: &str =
 
 /// A set of keys that may have signed a token.
 #[derive(Clone, Default)]
-pub(super) struct KeySet {
+pub(crate) struct KeySet {
     keys: Vec<Key>,
     /// Why the first few unusable keys of a JWKS were skipped.
     pub(super) skipped: Vec<String>,
@@ -33,7 +33,7 @@ pub(super) struct Key {
 
 /// The reason why signature verification failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Unverified {
+pub(crate) enum Unverified {
     /// No key matches the token's key ID and algorithm.
     UnknownKey,
     /// At least one key matches, but none verifies the signature.
@@ -43,7 +43,7 @@ pub(super) enum Unverified {
 impl KeySet {
     /// Parses a JWKS or a single PEM public key. If the source is `public`, symmetric keys are
     /// ignored, because anyone can read them.
-    pub(super) fn read(text: &[u8], public: bool) -> Result<Self, String> {
+    pub(crate) fn read(text: &[u8], public: bool) -> Result<Self, String> {
         let text = without_bom(text).trim_ascii_start();
         if matches!(text.first(), Some(b'{' | b'[')) {
             Self::from_jwks(text, public)
@@ -113,7 +113,7 @@ impl KeySet {
     }
 
     /// Verifies the token's signature and returns its claims.
-    pub(super) fn verify(&self, header: &Header, token: &[u8]) -> Result<Claims, Unverified> {
+    pub(crate) fn verify(&self, header: &Header, token: &[u8]) -> Result<Claims, Unverified> {
         let named = |key: &&Key| match (&header.kid, &key.id) {
             (Some(wanted), Some(id)) => wanted == id,
             (Some(_) | None, _) => true,
@@ -155,7 +155,7 @@ impl Key {
 }
 
 /// Removes a UTF-8 byte order mark, which Windows tools write and JSON parsers reject.
-pub(super) fn without_bom(text: &[u8]) -> &[u8] {
+pub(crate) fn without_bom(text: &[u8]) -> &[u8] {
     text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 

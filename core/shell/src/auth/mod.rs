@@ -18,9 +18,10 @@ pub(crate) mod token;
 pub(crate) mod verifier;
 
 pub(crate) use fetch::{Fetch, fetcher};
-pub(crate) use keys::Claims;
+pub(crate) use keys::{Claims, KeySet, without_bom};
 pub(crate) use policy::{Refusal, date, has_audience, token_expiry};
 pub(crate) use revocations::{issue_time, token_id};
+pub(crate) use rules::check as check_url;
 pub use token::sign;
 pub use verifier::Timer;
 
@@ -33,7 +34,6 @@ use crate::parse::text::read_reloadable;
 use crate::sys::platform::Platform;
 use crate::sys::reload::{Change, Reloaded, read};
 use crate::sys::thread::lock;
-use keys::KeySet;
 use pico_core::auth::Grant;
 use pico_core::gossip::Ring;
 use pico_core::host::Port;

@@ -224,7 +224,7 @@ impl RawRule {
 }
 
 /// Rejects key URLs that an on-path attacker could spoof: only HTTPS and loopback are allowed.
-pub(super) fn check(address: &str) -> Result<(), String> {
+pub(crate) fn check(address: &str) -> Result<(), String> {
     let ((host, _), _, tls) = split_tls(address, &["http"])?;
     let loopback = host.eq_ignore_ascii_case("localhost")
         || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback());

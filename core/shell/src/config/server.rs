@@ -9,6 +9,7 @@ mod error_page;
 mod fixed_ports;
 mod history;
 mod keys;
+mod login;
 mod proxies;
 mod quotas;
 mod warnings;
@@ -25,6 +26,7 @@ use super::{ConfigErrors, Refusal, Setting};
 use crate::auth::AuthPort;
 use crate::config::endpoints::EndpointsFile;
 use crate::log::{Level, Logs, Part};
+use crate::login::Provider;
 use crate::parse::cluster_keys::ring;
 use crate::state::RevocationsFile;
 use crate::transport::tls::TlsPort;
@@ -90,6 +92,9 @@ pub struct Server {
     /// Warnings about values that were accepted but are probably mistakes.
     doubtful: Vec<String>,
     auth: Auth,
+    login_keys: login::Unchecked,
+    /// The provider for browser login.
+    pub(crate) login: Option<Arc<Provider>>,
     /// Where the private CA for invites is, if there is one.
     pub(crate) ca_file: Option<PathBuf>,
     /// The directory in which the node keeps its records.
@@ -233,6 +238,7 @@ impl Server {
                 self.endpoints.as_ref().map(|file| file.rules()).unwrap_or_default();
         }
         self.open_error_page(errors);
+        self.open_login(errors);
         self.options.proxy_requires_certificate = bypasses::requires_certificate(&self.tls.proxy);
         if self.node.client_cert && self.tls.proxy.client_ca.is_none() {
             let why = "client certificates are not enabled; set proxy.tls.client-ca";
@@ -293,6 +299,8 @@ impl Default for Server {
             fixed_ports: Vec::new(),
             doubtful: Vec::new(),
             auth: Auth::default(),
+            login_keys: login::Unchecked::default(),
+            login: None,
             ca_file: None,
             state_dir: None,
             history: history::History::default(),

@@ -13,6 +13,7 @@ mod event;
 pub(crate) mod forward;
 mod host_event;
 mod levels;
+pub(crate) mod login;
 pub(crate) mod mismatch;
 pub(crate) mod outage;
 mod pending;

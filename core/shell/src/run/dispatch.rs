@@ -3,6 +3,7 @@
 use super::{acme, domain_lookup};
 use crate::auth::passwords::Hasher;
 use crate::driver::mail::Post;
+use crate::login;
 use crate::state::Storage;
 use crate::sys::clock::Clock;
 use crate::transport::wire::preface::Passthrough;
@@ -19,6 +20,7 @@ pub(super) struct Recipients {
     pub(super) storage: Option<Storage>,
     pub(super) acme: Option<Sender<acme::Event>>,
     pub(super) webhook: Option<Sender<Delivery>>,
+    pub(super) login: Option<Arc<login::Service>>,
     pub(super) passthrough: Arc<Passthrough>,
 }
 
@@ -42,10 +44,15 @@ pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Pos
             }
             (ToDriver::LookUpDomain(lookup), _) => domain_lookup::start(*lookup, answers.clone()),
             (ToDriver::CheckPassword(check), _) => hasher.submit(*check),
-            // A node without a login provider sends none.
-            (ToDriver::RedeemCode(_), _) => {}
+            (ToDriver::RedeemCode(code), Recipients { login: Some(to), .. }) => to.redeem(code),
             (ToDriver::Preface(snapshot), _) => to.passthrough.set_rules(&snapshot.rules),
-            (message @ (ToDriver::Store(_) | ToDriver::Acme(_) | ToDriver::Webhook(_)), _) => {
+            (
+                message @ (ToDriver::Store(_)
+                | ToDriver::Acme(_)
+                | ToDriver::Webhook(_)
+                | ToDriver::RedeemCode(_)),
+                _,
+            ) => {
                 Message::Driver(message).misaddressed();
             }
         }

@@ -1,5 +1,5 @@
-//! Reloads a node's certificates, cluster keys, token keys and rules, endpoint rules and error page
-//! when their files change.
+//! Reloads a node's certificates, cluster keys, token keys and rules, endpoint rules, error page
+//! and login secrets when their files change.
 
 use super::invites::Invites;
 use super::watch::Watcher;
@@ -7,6 +7,7 @@ use crate::auth;
 use crate::config::Server;
 use crate::driver::mail::Post;
 use crate::log;
+use crate::login::Service;
 use crate::sys::clock::Clock;
 use crate::sys::reload::{Change, POLL_INTERVAL};
 use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
@@ -14,6 +15,7 @@ use crate::transport::wire::Wires;
 use pico_core::endpoints::EndpointRules;
 use pico_core::gossip::{Key, Ring};
 use pico_core::id::WorkerId;
+use pico_core::internal::authentication::uses_login;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::digests::{digest, rules_digest};
 use pico_core::internal::passthrough;
@@ -34,6 +36,7 @@ pub(super) fn watch(
     post: Post<Message>,
     mut listed: Arc<Vec<Row>>,
     invites: Arc<Invites>,
+    login: Option<Arc<Service>>,
 ) -> io::Result<Option<Watcher>> {
     let (ports, auth_ports) = (server.tls_ports.clone(), server.auth_ports.clone());
     let endpoints = server.endpoints.clone();
@@ -43,7 +46,7 @@ pub(super) fn watch(
     post.to_node(cluster_keys_digest(&server.ring));
     auth_ports.iter().flat_map(|port| port.digests()).for_each(|digest| post.to_node(digest));
     let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
-    if ports.is_empty() && auth_ports.is_empty() && !has_files {
+    if ports.is_empty() && auth_ports.is_empty() && login.is_none() && !has_files {
         return Ok(None);
     }
     let mut monitors: Vec<_> = ports.iter().map(|_| ExpiryMonitor::default()).collect();
@@ -51,6 +54,7 @@ pub(super) fn watch(
     // If passthrough is already in use, the node has logged this warning at startup.
     let mut bypass =
         server.passthrough_bypass().filter(|_| !passthrough::is_used(&server.node.endpoints));
+    let mut no_provider = server.missing_provider().filter(|_| !uses_login(&server.node.endpoints));
     let poll = move || {
         let before = replace(&mut unusable, 0);
         for (port, monitor) in ports.iter().zip(&mut monitors) {
@@ -79,6 +83,9 @@ pub(super) fn watch(
                 if let Some(warning) = bypass.take_if(|_| passthrough::is_used(&rules)) {
                     log::suspicious_setting(&warning);
                 }
+                if let Some(warning) = no_provider.take_if(|_| uses_login(&rules)) {
+                    log::suspicious_setting(&warning);
+                }
                 post.to_node(endpoints_digest(&rules));
                 post.to_node(ToNode::Rules(rules));
             });
@@ -88,6 +95,7 @@ pub(super) fn watch(
                 post.to_node(ToNode::ErrorPage(page));
             }));
         }
+        unusable += u64::from(login.as_ref().is_some_and(|login| login.reload_if_changed()));
         unusable += auth::reload_if_changed(&auth_ports, &post);
         if unusable != before {
             post.to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));

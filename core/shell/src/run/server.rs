@@ -16,7 +16,7 @@ use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::transport::wire::Wires;
 use crate::transport::wire::preface::Passthrough;
-use crate::{admin, log};
+use crate::{admin, log, login};
 use pico_core::Seed;
 use pico_core::event::Event;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
@@ -180,6 +180,9 @@ impl Plan {
             log::listening_for_endpoint(*address, endpoint);
         }
         self.acme.iter().try_for_each(acme::Plan::log_port)?;
+        if let Some(url) = self.server.login_callback() {
+            log::login::enabled(&url);
+        }
         self.server.warnings().iter().for_each(Warning::log);
         log::flush();
         Ok(())
@@ -221,7 +224,10 @@ impl Plan {
         if let Some(update) = node.take_revocation_update() {
             self.post.to_verifier(update);
         }
+        let start = |provider| login::Service::start::<P>(provider, self.post.clone());
+        let login = self.server.login.clone().map(start).transpose()?;
         let recipients = dispatch::Recipients {
+            login: login.clone(),
             storage: writer.as_ref().map(Writer::storage),
             acme: self.acme.as_ref().map(acme::Plan::inbox),
             webhook: self.webhook::<P>()?,
@@ -239,8 +245,8 @@ impl Plan {
         let verifier = self.verifier::<P>()?;
         let files = Arc::clone(&assembly.certificate_files);
         drop(assembly);
-        let watcher =
-            node_files::watch(&self.server, self.wires.clone(), self.post.clone(), files, invites)?;
+        let (wires, mailboxes) = (self.wires.clone(), self.post.clone());
+        let watcher = node_files::watch(&self.server, wires, mailboxes, files, invites, login)?;
         let acme = self.acme.take().map(|acme| {
             let outputs = (self.post.clone(), watcher.clone());
             acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, &node.0)
@@ -311,10 +317,11 @@ impl Plan {
         self.server.history.receiver.as_ref().map(|it| it.start::<P>(report)).transpose()
     }
 
-    /// Starts the token verifier thread, if any port requires tokens.
+    /// Starts the token verifier thread, if any port requires tokens. Browser login needs it too,
+    /// because it passes revocations to the workers.
     fn verifier<P: Platform>(&self) -> io::Result<Threads<()>> {
         let (mut threads, ports) = (Threads::default(), self.server.auth_ports.clone());
-        if !ports.is_empty() {
+        if !ports.is_empty() || self.server.login.is_some() {
             let (clock, workers, fetch) =
                 (self.clock, self.server.workers, fetcher::<P>(self.post.clone()));
             let wiring = Wiring::plain(clock, &self.post, Address::Verifier);

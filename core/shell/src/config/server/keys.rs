@@ -26,6 +26,7 @@ pub(crate) static KEYS: Keys<Server> = Keys {
         ("Proxy TLS", CLIENT_CERT),
         ("Automatic certificates (ACME)", acme::KEYS),
         ("Proxy authentication", port_auth!("proxy.auth", auth.proxy)),
+        ("Browser login", super::login::KEYS),
         ("Proxy quotas and rate limits", quotas::PROXY),
         ("Upstream port", UPSTREAM),
         ("Rebalancing", REBALANCE),

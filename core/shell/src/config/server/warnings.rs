@@ -19,6 +19,7 @@ impl Server {
         all.extend(self.bypasses().map(Warning::Setting));
         all.extend(self.forgeable_headers().map(Warning::Setting));
         all.extend(self.acme_warnings().into_iter().map(Warning::Setting));
+        all.extend(self.login_warnings().map(Warning::Setting));
         let plain = self.tls_ports.iter().filter(|port| port.accepts_plain());
         all.extend(plain.map(|port| Warning::AcceptsPlain(port.name())));
         if self.insecure && self.ring.is_empty() && !self.auth_ports.is_empty() {

@@ -1,0 +1,246 @@
+//! Configuration keys for browser login.
+
+use super::Server;
+use crate::config::key::Key;
+use crate::config::value::{append, items, long_duration, optional};
+use crate::config::{ConfigErrors, tls};
+use crate::login::{Protocol, Provider, SecretFile, secure_url};
+use crate::parse::suggest::keyword;
+use crate::transport::tls::{ClientTls, ReloadedConfig};
+use pico_core::internal::authentication::uses_login;
+use pico_core::internal::login;
+use pico_core::routing::PublicUrl;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The values of the `login` keys, before they are checked against each other.
+#[derive(Clone, Debug)]
+pub(super) struct Unchecked {
+    issuer: Option<String>,
+    protocol: Option<Protocol>,
+    client_id: Option<String>,
+    secret_file: Option<PathBuf>,
+    scopes: Vec<String>,
+    groups_claim: String,
+    session_lifetime: Duration,
+    root_cas: Option<PathBuf>,
+}
+
+pub(super) const KEYS: &[Key<Server>] = &[
+    Key {
+        name: "login.issuer",
+        value: "URL!",
+        default: "",
+        help: "Issuer URL of the OpenID Connect provider for browser login, or https://github.com",
+        set: |s, text| {
+            s.login_keys.issuer = (!text.is_empty()).then(|| text.into());
+            Ok(())
+        },
+    },
+    Key {
+        name: "login.client-id",
+        value: "NAME",
+        default: "",
+        help: "Client ID of the application that is registered at the provider",
+        set: |s, text| optional(text, word).map(|found| s.login_keys.client_id = found),
+    },
+    Key {
+        name: "login.client-secret-file",
+        value: "FILE!",
+        default: "",
+        help: "File with the application's client secret, which also protects the session cookies. \
+               Further lines keep the sessions of earlier secrets valid",
+        set: |s, text| tls::file(&mut s.login_keys.secret_file, text),
+    },
+    Key {
+        name: "login.session-lifetime",
+        value: "DURATION",
+        default: "12h",
+        help: "How long a login lasts before the provider is asked again",
+        set: |s, text| {
+            let found = long_duration(text)?;
+            if !(LIFETIME_MIN..=LIFETIME_MAX).contains(&found) {
+                return Err(format!("expected a duration from 1m to 30d, not {text:?}"));
+            }
+            s.login_keys.session_lifetime = found;
+            Ok(())
+        },
+    },
+    Key {
+        name: "login.scopes",
+        value: "NAME...",
+        default: "",
+        help: "Scopes to request in addition to openid, email and profile, such as groups",
+        set: |s, text| append(&mut s.login_keys.scopes, text, scopes),
+    },
+    Key {
+        name: "login.groups-claim",
+        value: "NAME",
+        default: "groups",
+        help: "Claim that lists the groups of a user",
+        set: |s, text| word(text).map(|found| s.login_keys.groups_claim = found),
+    },
+    Key {
+        name: "login.protocol",
+        value: "auto|oidc|github",
+        default: "auto",
+        help: "Protocol of the provider. auto selects github only for https://github.com, so set \
+               github for GitHub Enterprise",
+        set: |s, text| {
+            let known = [
+                ("auto", None),
+                ("oidc", Some(Protocol::Oidc)),
+                ("github", Some(Protocol::Github)),
+            ];
+            keyword(text, &known).map(|found| s.login_keys.protocol = found)
+        },
+    },
+    Key {
+        name: "login.tls.root-cas",
+        value: "FILE!",
+        default: "",
+        help: "PEM file with CAs to trust for the provider, in addition to the system's",
+        set: |s, text| tls::file(&mut s.login_keys.root_cas, text),
+    },
+];
+
+impl Server {
+    /// Checks the `login` keys and loads their files.
+    pub(super) fn open_login(&mut self, errors: &mut ConfigErrors) {
+        if errors.mentions("login.") {
+            return;
+        }
+        self.login = self.login_keys.open(errors).map(Arc::new);
+        self.options.login = self.login.as_ref().map(|it| Arc::new(it.initial_settings()));
+        if self.login.is_some() && self.public_url().is_none() && !errors.mentions("public-url") {
+            errors.add(
+                "login.issuer: the callback URL is derived from proxy.public-url, which is \
+                 missing; set it, for example to https://*.example.com"
+                    .into(),
+            );
+        }
+    }
+
+    /// Returns the warnings about browser login.
+    pub(super) fn login_warnings(&self) -> impl Iterator<Item = String> {
+        let is_plain = self.login_callback().is_some_and(|url| secure_url(&url).is_err());
+        let plain = is_plain.then(|| {
+            "login.issuer: proxy.public-url uses http://, so session cookies can be intercepted, \
+             and one endpoint can set them for another; use https://"
+                .into()
+        });
+        let unserved = self.missing_provider().filter(|_| uses_login(&self.node.endpoints));
+        plain.into_iter().chain(unserved)
+    }
+
+    /// Returns the warning that applies once a rule has `access: login`.
+    pub(crate) fn missing_provider(&self) -> Option<String> {
+        self.login.is_none().then(|| {
+            "proxy.endpoints-file: a rule has access: login, but no provider is configured, so \
+             nobody can log in; set login.issuer, login.client-id and login.client-secret-file"
+                .into()
+        })
+    }
+
+    /// Returns the URL to register at the provider, if there is a provider.
+    pub(crate) fn login_callback(&self) -> Option<String> {
+        self.login.as_ref().and(self.public_url()).as_ref().map(login::callback_url)
+    }
+
+    /// Returns `proxy.public-url`, or its default with automatic certificates.
+    fn public_url(&self) -> Option<PublicUrl> {
+        let port = self.node.redirect.unwrap_or(self.proxy.port());
+        self.node.public_url.clone().or_else(|| self.acme.as_ref()?.public_url(port))
+    }
+}
+
+impl Unchecked {
+    fn open(&self, errors: &mut ConfigErrors) -> Option<Provider> {
+        let (Some(issuer), Some(client_id), Some(secret_file)) =
+            (&self.issuer, &self.client_id, &self.secret_file)
+        else {
+            self.report_missing(errors);
+            return None;
+        };
+        let protocol = self.protocol.unwrap_or_else(|| Protocol::of(issuer));
+        let issuer = parse_issuer(issuer, protocol).map_err(|why| format!("login.issuer: {why}"));
+        let secret_file = SecretFile::open(secret_file.clone())
+            .map_err(|why| format!("login.client-secret-file: {why}"));
+        let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
+        if tls.root_cas.is_some() {
+            errors.take_all("login.tls.", ReloadedConfig::open(&tls));
+        }
+        let (issuer, secret_file) = (errors.take(issuer), errors.take(secret_file));
+        Some(Provider {
+            issuer: issuer?,
+            protocol,
+            client_id: client_id.clone(),
+            secret_file: secret_file?,
+            scopes: self.scopes.clone(),
+            groups_claim: self.groups_claim.clone(),
+            session_lifetime: self.session_lifetime,
+            tls,
+        })
+    }
+
+    /// Reports the required keys that are missing, unless all are.
+    fn report_missing(&self, errors: &mut ConfigErrors) {
+        let required = [
+            ("login.issuer", self.issuer.is_some()),
+            ("login.client-id", self.client_id.is_some()),
+            ("login.client-secret-file", self.secret_file.is_some()),
+        ];
+        let Some((given, _)) = required.iter().find(|(_, is_set)| *is_set) else { return };
+        for (missing, _) in required.iter().filter(|(_, is_set)| !is_set) {
+            errors.add(format!("{given}: browser login also requires {missing}"));
+        }
+    }
+}
+
+impl Default for Unchecked {
+    fn default() -> Self {
+        Self {
+            issuer: None,
+            protocol: None,
+            client_id: None,
+            secret_file: None,
+            scopes: Vec::new(),
+            groups_claim: "groups".into(),
+            session_lifetime: login::Settings::LIFETIME,
+            root_cas: None,
+        }
+    }
+}
+
+fn parse_issuer(text: &str, protocol: Protocol) -> Result<String, String> {
+    secure_url(text)?;
+    if text.contains('?') {
+        return Err("expected a URL without a query".into());
+    }
+    if let Some(issuer) = text.strip_suffix("/.well-known/openid-configuration") {
+        return Err(format!("expected the issuer and not its discovery document; use {issuer}"));
+    }
+    let tenant = text.strip_prefix(ENTRA_ID).and_then(|path| path.split('/').next());
+    if matches!(tenant, Some("common" | "organizations" | "consumers")) {
+        return Err(format!("expected the issuer of one tenant: {ENTRA_ID}TENANT-ID/v2.0"));
+    }
+    Ok(match protocol {
+        // The issuer is compared exactly, and some end with a slash.
+        Protocol::Oidc => text.into(),
+        Protocol::Github => text.trim_end_matches('/').into(),
+    })
+}
+
+fn scopes(text: &str) -> Result<Vec<String>, String> {
+    items(text).flat_map(str::split_whitespace).map(word).collect()
+}
+
+fn word(text: &str) -> Result<String, String> {
+    let is_word = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
+    is_word.then(|| text.into()).ok_or_else(|| "expected ASCII text without spaces".into())
+}
+
+const ENTRA_ID: &str = "https://login.microsoftonline.com/";
+const LIFETIME_MIN: Duration = Duration::from_mins(1);
+const LIFETIME_MAX: Duration = Duration::from_hours(30 * 24);

@@ -1,0 +1,93 @@
+//! Checks the claims of an ID token, and reads the account from them (`spec/login-provider.md`).
+
+use crate::auth::{Claims, date, has_audience};
+use pico_core::internal::revocations::CLOCK_SKEW;
+use serde_json::Value;
+use subtle::ConstantTimeEq as _;
+
+/// What the claims of an ID token must match.
+#[derive(Clone, Copy)]
+pub(super) struct Expected<'a> {
+    pub(super) issuer: &'a str,
+    pub(super) client_id: &'a str,
+    pub(super) nonce: &'a str,
+    /// The current time, in seconds since 1970.
+    pub(super) now: u64,
+}
+
+/// Checks the claims of an ID token (OIDC Core, section 3.1.3.7), and returns its subject.
+pub(super) fn check<'a>(
+    claims: &'a Claims,
+    expected: Expected<'_>,
+) -> Result<&'a str, &'static str> {
+    let Expected { issuer, client_id, nonce, now } = expected;
+    // Google documents both spellings.
+    let is_issuer = |iss| iss == issuer || issuer == GOOGLE && iss == "accounts.google.com";
+    if !text(claims, "iss").is_some_and(is_issuer) {
+        return Err("its issuer (iss) differs from login.issuer");
+    }
+    if !has_audience(claims, client_id) {
+        return Err("its audience (aud) does not include login.client-id");
+    }
+    let is_shared = claims.get("aud").and_then(Value::as_array).is_some_and(|all| all.len() > 1);
+    if (is_shared || claims.contains_key("azp")) && text(claims, "azp") != Some(client_id) {
+        return Err("its authorized party (azp) is not login.client-id");
+    }
+    if !text(claims, "nonce").is_some_and(|it| it.as_bytes().ct_eq(nonce.as_bytes()).into()) {
+        return Err("its nonce does not belong to this login");
+    }
+    if date(claims, "exp").is_none_or(|expiry| expiry.saturating_add(CLOCK_SKEW) <= now) {
+        return Err("it has expired (exp); check the clocks of this node and the provider");
+    }
+    let is_future = |name| {
+        claims.contains_key(name) && date(claims, name).is_none_or(|at| at > now + CLOCK_SKEW)
+    };
+    if is_future("nbf") || is_future("iat") {
+        return Err(
+            "it is not valid yet (nbf, iat); check the clocks of this node and the provider",
+        );
+    }
+    text(claims, "sub").ok_or("it has no subject (sub)")
+}
+
+/// Returns whether the claims have an address, and state whether it is verified.
+pub(super) fn has_email_status(claims: &Claims) -> bool {
+    text(claims, "email").is_some() && VERIFIED.iter().any(|name| claims.contains_key(*name))
+}
+
+/// Returns the address in the claims if the provider `issuer` has verified it.
+pub fn verified_email<'a>(issuer: &str, claims: &'a Claims) -> Option<&'a str> {
+    let email = text(claims, "email")?;
+    // Amazon Cognito and Entra ID send some booleans as strings.
+    let is_true = |value: &Value| *value == true || *value == "true" || *value == "1";
+    let is_verified = has_email_status(claims)
+        && VERIFIED.iter().filter_map(|name| claims.get(*name)).all(is_true);
+    // Google verifies the address of a personal account once, and the account outlives the mailbox.
+    // Only Gmail and Workspace (`hd`) accounts prove that the user still has the address.
+    let is_current = issuer != GOOGLE
+        || text(claims, "hd").is_some()
+        || email.to_ascii_lowercase().ends_with("@gmail.com");
+    (is_verified && is_current).then_some(email)
+}
+
+/// Returns the groups in the claim `name`, or `None` if it is absent.
+pub(super) fn groups(claims: &Claims, name: &str) -> Option<Vec<String>> {
+    let value = claims.get(name).filter(|value| !value.is_null())?;
+    let all = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
+    Some(all.iter().filter_map(Value::as_str).map(String::from).collect())
+}
+
+/// Returns whether the provider has replaced the claim `name` with a reference, as Entra ID does
+/// for a user with more than 200 groups.
+pub(super) fn has_overage(claims: &Claims, name: &str) -> bool {
+    claims.get("_claim_names").is_some_and(|names| names.get(name).is_some())
+        || name == "groups" && claims.contains_key("hasgroups")
+}
+
+pub(super) fn text<'a>(claims: &'a Claims, name: &str) -> Option<&'a str> {
+    claims.get(name)?.as_str().filter(|text| !text.is_empty())
+}
+
+const GOOGLE: &str = "https://accounts.google.com";
+/// The claims that mark an address as verified: the standard one, and Entra ID's.
+const VERIFIED: [&str; 2] = ["email_verified", "xms_edov"];

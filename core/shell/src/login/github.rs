@@ -1,0 +1,86 @@
+//! GitHub, which issues no ID tokens, so that the identity comes from its REST API.
+
+use super::metadata::Metadata;
+use super::requests::{Error, Requests, access_token, secure_url};
+use crate::http_client::Url;
+use pico_core::internal::login::Identity;
+use serde_json::Value;
+
+/// Returns the metadata of the GitHub instance at `issuer`, which needs no discovery.
+pub(super) fn metadata(issuer: &str) -> Result<Metadata, Error> {
+    let base = format!("{issuer}/login/oauth");
+    Ok(Metadata {
+        authorization: url(&base, "/authorize")?,
+        token: url(&base, "/access_token")?,
+        accepts_basic_auth: false,
+        account_prompt: "select_account",
+        callback_issuer: base,
+        sends_issuer: false,
+        oidc: None,
+    })
+}
+
+/// Returns the identity of the user to whom the access token in a token response belongs.
+pub(super) fn identify(
+    requests: &mut Requests<'_>,
+    issuer: &str,
+    tokens: &Value,
+) -> Result<Identity, Error> {
+    let (api, token) = (api_url(issuer), access_token(tokens)?);
+    let user = requests.get_json(&url(&api, "/user")?, Some(token))?;
+    // A username can be changed and then taken by someone else, but the ID is permanent.
+    let id = user["id"].as_u64().ok_or_else(|| Error::Invalid("the user has no ID".into()))?;
+    let mut list = |path| list(requests, &format!("{api}{path}"), token);
+    let (emails, organizations) = (list("/user/emails")?, list("/user/orgs")?);
+    let teams = if organizations.is_empty() { Vec::new() } else { list("/user/teams")? };
+    let primary = emails.iter().find(|it| it["primary"] == true && it["verified"] == true);
+    let organization = |it: &Value| it["login"].as_str().map(str::to_ascii_lowercase);
+    let team = |it: &Value| {
+        Some(format!("{}/{}", organization(&it["organization"])?, it["slug"].as_str()?))
+    };
+    let groups = organizations.iter().filter_map(organization).chain(teams.iter().filter_map(team));
+    Ok(Identity {
+        subject: id.to_string(),
+        email: primary.and_then(|it| it["email"].as_str()).map(Into::into),
+        groups: groups.collect(),
+        are_groups_omitted: organizations.len().max(teams.len()) >= PAGES_MAX * PAGE_SIZE,
+    })
+}
+
+/// Returns the root of the REST API. Only GitHub Enterprise Server has it on the same host.
+fn api_url(issuer: &str) -> String {
+    match issuer.strip_prefix("https://") {
+        Some(host) if issuer == ISSUER || host.ends_with(".ghe.com") => {
+            format!("https://api.{host}")
+        }
+        Some(_) | None => format!("{issuer}/api/v3"),
+    }
+}
+
+/// Fetches the pages of a list. It counts them instead of following `Link` headers, so that the
+/// token is sent to no other URL.
+fn list(requests: &mut Requests<'_>, base: &str, token: &str) -> Result<Vec<Value>, Error> {
+    let mut all = Vec::new();
+    for page in 1..=PAGES_MAX {
+        let url = url(base, &format!("?per_page={PAGE_SIZE}&page={page}"))?;
+        let Value::Array(items) = requests.get_json(&url, Some(token))? else {
+            return Err(Error::Invalid(format!("{url}: expected a JSON array")));
+        };
+        let is_last = items.len() < PAGE_SIZE;
+        all.extend(items);
+        if is_last {
+            break;
+        }
+    }
+    Ok(all)
+}
+
+fn url(base: &str, rest: &str) -> Result<Url, Error> {
+    secure_url(&format!("{base}{rest}")).map_err(Error::Invalid)
+}
+
+pub(super) const ISSUER: &str = "https://github.com";
+pub(super) const SCOPES: &[&str] = &["user:email", "read:org"];
+/// The largest page that GitHub allows.
+const PAGE_SIZE: usize = 100;
+const PAGES_MAX: usize = 10;

@@ -1,0 +1,181 @@
+//! Requests to the provider, and their errors.
+//!
+//! No error quotes a request or free text from a response: providers repeat codes and secrets in
+//! their error descriptions.
+
+use crate::auth::{check_url, without_bom};
+use crate::http_client::{Client, Request, Url};
+use crate::sys::clock::Clock;
+use http::Method;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use pico_core::Instant;
+use serde_json::Value;
+use std::time::Duration;
+
+/// Why the provider supplied no account.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum Error {
+    /// The provider did not respond, or responded with a server error.
+    #[error("{0}")]
+    Unavailable(String),
+    /// The provider rejected the authorization code, which has expired or was already used.
+    #[error("the provider rejected the authorization code")]
+    Code,
+    /// The provider rejected the client's registration, with this error code.
+    #[error("the provider rejected this node as a client ({0})")]
+    Client(&'static str),
+    /// A response or the configuration is invalid.
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl Error {
+    /// Returns what the operator can do about the error.
+    pub(crate) fn remedy(&self) -> &'static str {
+        match self {
+            Self::Unavailable(_) => {
+                "check that this machine can reach the provider, and set login.tls.root-cas if the \
+                 provider has a private CA"
+            }
+            Self::Code => "log in again",
+            Self::Client(_) => {
+                "compare login.client-id, login.client-secret-file and the callback URL with the \
+                 application at the provider, and check that the secret has not expired"
+            }
+            Self::Invalid(_) => "check login.issuer and the application at the provider",
+        }
+    }
+}
+
+/// An HTTP client for a series of requests that share one deadline.
+pub(super) struct Requests<'a> {
+    client: &'a mut Client,
+    clock: Clock,
+    deadline: Instant,
+}
+
+impl<'a> Requests<'a> {
+    pub(super) fn new(client: &'a mut Client, timeout: Duration) -> Self {
+        let clock = Clock::start();
+        Self { client, clock, deadline: clock.now() + timeout }
+    }
+
+    /// Fetches a document. `token` is an access token.
+    pub(super) fn get(&mut self, url: &Url, token: Option<&str>) -> Result<Vec<u8>, Error> {
+        let authorization = token.map(|token| format!("Bearer {token}"));
+        match self.send(Method::GET, url, authorization.as_deref(), None)? {
+            (200, body) => Ok(body),
+            (status, _) => Err(unexpected(url, status)),
+        }
+    }
+
+    /// Fetches a JSON document.
+    pub(super) fn get_json(&mut self, url: &Url, token: Option<&str>) -> Result<Value, Error> {
+        json(url, &self.get(url, token)?)
+    }
+
+    /// Sends a form to a token endpoint (RFC 6749, section 4.1.3), and returns the tokens.
+    pub(super) fn post_form(
+        &mut self,
+        url: &Url,
+        authorization: Option<&str>,
+        fields: &[(&str, &str)],
+    ) -> Result<Value, Error> {
+        let (status, body) = self.send(Method::POST, url, authorization, Some(form(fields)))?;
+        let body = json(url, &body);
+        // GitHub reports errors with status 200.
+        let error = body.as_ref().ok().and_then(|body| body["error"].as_str());
+        if let Some(known) = CLIENT_ERRORS.into_iter().find(|known| Some(*known) == error) {
+            return Err(Error::Client(known));
+        }
+        match (status, error) {
+            (_, Some("invalid_grant" | "bad_verification_code")) => Err(Error::Code),
+            (401, _) => Err(Error::Client("status 401")),
+            (200, None) => body,
+            (200 | 400, Some(error)) => {
+                let known = OTHER_ERRORS.into_iter().find(|known| *known == error);
+                let name = known.unwrap_or("an unknown error");
+                Err(Error::Invalid(format!("{url}: the provider reported {name}")))
+            }
+            _ => Err(unexpected(url, status)),
+        }
+    }
+
+    fn send(
+        &mut self,
+        method: Method,
+        url: &Url,
+        authorization: Option<&str>,
+        form: Option<String>,
+    ) -> Result<(u16, Vec<u8>), Error> {
+        // A redirect must not send a secret or a token elsewhere.
+        let is_public = authorization.is_none() && form.is_none();
+        self.client.redirects_max = if is_public { REDIRECTS_MAX } else { 0 };
+        self.client.timeout = self.deadline.since(self.clock.now());
+        let headers = [
+            ("Accept", Some("application/json")),
+            ("Accept-Encoding", Some("identity")),
+            ("Authorization", authorization),
+            ("Content-Type", form.as_ref().map(|_| "application/x-www-form-urlencoded")),
+        ];
+        let mut request = Request::new(method, url.clone()).body(form.unwrap_or_default());
+        for (name, value) in headers {
+            if let Some(value) = value {
+                request = request.header(name, value).map_err(Error::Invalid)?;
+            }
+        }
+        let response = self.client.send(request);
+        let response = response.map_err(|why| Error::Unavailable(format!("{url}: {why}")))?;
+        Ok((response.head.status.as_u16(), response.body))
+    }
+}
+
+/// Parses a URL of the provider, which must use HTTPS unless its host is loopback.
+pub(crate) fn secure_url(text: &str) -> Result<Url, String> {
+    let url = Url::parse(text)?;
+    let has_scheme = text.starts_with("https://") || text.starts_with("http://");
+    if !has_scheme || text.contains('#') || check_url(&url.to_string()).is_err() {
+        return Err(format!("expected an https:// URL without a fragment, not {text:?}"));
+    }
+    Ok(url)
+}
+
+/// Returns the access token in a token response.
+pub(super) fn access_token(tokens: &Value) -> Result<&str, Error> {
+    let missing = || Error::Invalid("the token response has no access token".into());
+    tokens["access_token"].as_str().ok_or_else(missing)
+}
+
+fn form(fields: &[(&str, &str)]) -> String {
+    let pairs = fields.iter().map(|(name, value)| format!("{name}={}", encode(value)));
+    pairs.collect::<Vec<_>>().join("&")
+}
+
+/// Percent-encodes all but the unreserved characters of RFC 3986.
+pub(super) fn encode(text: &str) -> String {
+    const RESERVED: &AsciiSet =
+        &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, RESERVED).to_string()
+}
+
+fn json(url: &Url, body: &[u8]) -> Result<Value, Error> {
+    serde_json::from_slice(without_bom(body))
+        .map_err(|_| Error::Invalid(format!("{url}: the response is not valid JSON")))
+}
+
+fn unexpected(url: &Url, status: u16) -> Error {
+    let why = format!("{url}: expected status 200, received {status}");
+    if status >= 500 || status == 429 { Error::Unavailable(why) } else { Error::Invalid(why) }
+}
+
+const REDIRECTS_MAX: usize = 5;
+/// The errors of RFC 6749 and of GitHub that concern the client's registration.
+const CLIENT_ERRORS: [&str; 4] = [
+    "invalid_client",
+    "unauthorized_client",
+    "incorrect_client_credentials",
+    "redirect_uri_mismatch",
+];
+/// The other errors whose names are logged.
+const OTHER_ERRORS: [&str; 4] =
+    ["invalid_request", "invalid_scope", "unsupported_grant_type", "unverified_user_email"];

@@ -1,0 +1,147 @@
+//! Connects a running node to its provider.
+
+use super::metadata::Metadata;
+use super::pool::Pool;
+use super::requests::{Error, Requests};
+use super::{Provider, TIMEOUT};
+use crate::driver::mail::Post;
+use crate::http_client::Client;
+use crate::log;
+use crate::sys::clock::Clock;
+use crate::sys::platform::Platform;
+use crate::sys::thread::{lock, spawn};
+use pico_core::internal::login::{Failure, Identity, Redemption};
+use pico_core::internal::server::{Message, ToNode, ToWorker};
+use std::io;
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+/// Keeps a node's login settings current, and redeems its authorization codes. No method waits for
+/// the provider. Dropping the service ends discovery.
+pub(crate) struct Service {
+    shared: Arc<Shared>,
+    pool: Pool,
+    _discovery: Sender<()>,
+}
+
+struct Shared {
+    provider: Arc<Provider>,
+    /// The result of the last successful discovery.
+    metadata: Mutex<Option<Arc<Metadata>>>,
+    post: Post<Message>,
+    new_client: fn() -> Client,
+}
+
+impl Service {
+    /// Starts discovery in the background.
+    pub(crate) fn start<P: Platform>(
+        provider: Arc<Provider>,
+        post: Post<Message>,
+    ) -> io::Result<Arc<Self>> {
+        let (metadata, new_client) = (Mutex::default(), Client::new::<P>);
+        let shared = Arc::new(Shared { provider, metadata, post, new_client });
+        let (discovering, (running, stopped)) = (Arc::clone(&shared), channel());
+        spawn("pico-discovery", move || discovering.discover_until(&stopped))?;
+        Ok(Arc::new(Self { shared, pool: Pool::default(), _discovery: running }))
+    }
+
+    /// Starts to redeem a code. The worker that asked receives the result.
+    pub(crate) fn redeem(&self, redemption: Box<Redemption>) {
+        let (shared, clock) = (Arc::clone(&self.shared), Clock::start());
+        let (deadline, worker, id) = (clock.now() + TIMEOUT, redemption.worker, redemption.id);
+        let reply = move |shared: &Shared, result: Result<Identity, Error>| {
+            let result = result.map_err(|error| report(&error));
+            shared.post.to_worker(worker, ToWorker::CodeRedeemed(id, Box::new(result)));
+        };
+        let job = Box::new(move |client: &mut Client| {
+            reply(&shared, shared.redeem(client, &redemption, deadline.since(clock.now())));
+            log::flush();
+        });
+        if !self.pool.submit(job, || self.shared.client()) {
+            reply(&self.shared, Err(overloaded()));
+        }
+    }
+
+    /// Applies changes of the secret file. Returns `true` if the file is invalid.
+    pub(crate) fn reload_if_changed(&self) -> bool {
+        self.shared.provider.secret_file.reload_if_changed(|| self.shared.publish(None))
+    }
+}
+
+impl Shared {
+    /// Repeats discovery, with exponential backoff after a failure, until `stopped` is closed.
+    fn discover_until(&self, stopped: &Receiver<()>) {
+        let (mut client, mut backoff) = (self.client(), RETRY_MIN);
+        let (issuer, mut last) = (&self.provider.issuer, None);
+        loop {
+            let found = self.provider.discover(&mut Requests::new(&mut client, TIMEOUT));
+            let outcome = found.map(|metadata| self.publish(Some(metadata)));
+            match &outcome {
+                _ if last.as_ref() == Some(&outcome) => {}
+                Ok(()) => log::login::provider_ready(issuer),
+                Err(why) => log::login::discovery_failed(issuer, &why.to_string()),
+            }
+            log::flush();
+            let delay = if outcome.is_ok() { REFRESH_INTERVAL } else { backoff };
+            backoff = if outcome.is_ok() { RETRY_MIN } else { RETRY_MAX.min(backoff * 2) };
+            last = Some(outcome);
+            if stopped.recv_timeout(delay) != Err(RecvTimeoutError::Timeout) {
+                return;
+            }
+        }
+    }
+
+    /// Sends the current settings to the control plane, after storing `new` if there is one.
+    fn publish(&self, new: Option<Metadata>) {
+        // The lock keeps an older secret or older metadata from being sent last.
+        let mut metadata = lock(&self.metadata);
+        *metadata = new.map(Arc::new).or_else(|| metadata.take());
+        self.post.to_node(ToNode::Login(Arc::new(self.provider.settings(metadata.as_deref()))));
+    }
+
+    fn redeem(
+        &self,
+        client: &mut Client,
+        redemption: &Redemption,
+        timeout: Duration,
+    ) -> Result<Identity, Error> {
+        if timeout.is_zero() {
+            return Err(overloaded());
+        }
+        let requests = &mut Requests::new(client, timeout);
+        let known = lock(&self.metadata).clone();
+        // The login may have started on a node whose discovery has succeeded.
+        let metadata = known.map_or_else(|| self.provider.discover(requests).map(Arc::new), Ok)?;
+        self.provider.redeem(requests, &metadata, redemption)
+    }
+
+    fn client(&self) -> Client {
+        let mut client = (self.new_client)();
+        client.tls = self.provider.tls.clone();
+        client
+    }
+}
+
+/// Logs the cause of a failed login, and returns the part that the browser may see.
+fn report(error: &Error) -> Failure {
+    let failure = match error {
+        Error::Code => {
+            log::login::code_rejected();
+            return Failure::Rejected;
+        }
+        Error::Unavailable(_) => Failure::Unavailable,
+        Error::Client(_) | Error::Invalid(_) => Failure::Invalid,
+    };
+    log::login::failed(&error.to_string(), error.remedy());
+    failure
+}
+
+fn overloaded() -> Error {
+    Error::Unavailable("too many logins are waiting for the provider".into())
+}
+
+const RETRY_MIN: Duration = Duration::from_millis(500);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// How long a signing key that the provider has withdrawn can remain in use.
+const REFRESH_INTERVAL: Duration = Duration::from_hours(1);
