@@ -15,6 +15,7 @@ pico_sim::once!(
     first_missing_dns_record_is_reported,
     cluster_certificate_and_port_failures_are_reported,
     clock_skew_is_reported,
+    login_provider_is_checked_and_the_callback_url_is_printed,
     missing_records_of_a_second_wildcard_are_reported,
     caa_records_must_allow_the_ca,
     program_on_a_port_of_a_stopped_node_is_reported,
@@ -283,6 +284,33 @@ fn clock_skew_is_reported(on: &'static Runtime) {
         client.send(format!("{head}content-length: 0\r\n\r\n")).unwrap();
     });
     fails(&doctor(&laptop, dns(&[])), "Clock", "ahead of");
+    serving.join().unwrap();
+}
+
+fn login_provider_is_checked_and_the_callback_url_is_printed(on: &'static Runtime) {
+    let (host, provider) = (Machine::new(on, "login-host"), Scripted::start());
+    fs::write(host.path("secret"), "0123456789abcdef").unwrap();
+    let keys = "protocol: github, client-id: pico, client-secret-file: secret";
+    let login = format!("login: {{ issuer: 'http://{}', {keys} }}", provider.address);
+    let server = host.serve("pico.test", &login);
+    let serving = thread::spawn(move || {
+        for (status, body) in [
+            (200, r#"{"error": "bad_verification_code"}"#),
+            (200, r#"{"error": "incorrect_client_credentials"}"#),
+            (502, ""),
+        ] {
+            let mut client = provider.accept();
+            client.until(b"0123456789abcdef");
+            let head = format!("HTTP/1.1 {status} X\r\ncontent-length: ");
+            client.send(format!("{head}{}\r\n\r\n{body}", body.len())).unwrap();
+        }
+    });
+    let dns = dns(&[DOMAIN, WILDCARD]);
+    let callback = format!("https://pico.test:{}/pico/v1/login/callback", server.proxy.port());
+    let run = doctor(&host, dns);
+    assert!(checks(&run, "ok").contains(&"Login") && run.out.contains(&callback), "{run:?}");
+    fails(&doctor(&host, dns), "Login", "login.client-secret-file");
+    fails(&doctor(&host, dns), "Login", "received 502");
     serving.join().unwrap();
 }
 

@@ -440,6 +440,11 @@ impl Checks {
         Ok(Outcome::Passed(format!("a request to {} passed through a tunnel", origin.url())))
     }
 
+    /// Checks the provider for browser login.
+    pub(super) fn login(&mut self) -> Result<Outcome, Problem> {
+        super::login::check(&self.subject, (self.new_client)())
+    }
+
     /// Checks the DNS records and the certificates of the custom domains.
     pub(super) fn domains(&mut self) -> Result<Outcome, Problem> {
         if self.behind_proxy().is_some() {

@@ -8,6 +8,7 @@ mod clock;
 mod cluster;
 mod dns;
 mod domains;
+mod login;
 mod obstacles;
 mod origin;
 mod probe;
@@ -84,6 +85,7 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         ("Clock", Checks::clock),
         ("Cluster", Checks::cluster),
         ("Tunnel", Checks::tunnel),
+        ("Login", Checks::login),
         // Last, because a customer's domain must not hide a problem of the server.
         ("Domains", Checks::domains),
     ];

@@ -1,0 +1,21 @@
+//! The check of the provider for browser login.
+
+use super::subject::Subject;
+use super::{Outcome, Problem};
+use crate::http_client::Client;
+
+/// Reports the callback URL, and checks that the provider responds and accepts the client.
+pub(super) fn check(subject: &Subject, client: Client) -> Result<Outcome, Problem> {
+    let Some(node) = subject.node() else {
+        return Ok(Outcome::Skipped("the configuration is on the server".into()));
+    };
+    let server = node.load().map_err(|why| Problem::new(why.0, "correct the configuration"))?;
+    let (Some(provider), Some(callback)) = (&server.login, server.login_callback()) else {
+        return Ok(Outcome::Skipped("login.issuer is not set".into()));
+    };
+    let register = format!("the callback URL to register is {callback}");
+    match provider.check(client, &callback) {
+        Ok(()) => Ok(Outcome::Passed(format!("{} responds; {register}", provider.issuer))),
+        Err(why) => Err(Problem::new(why.to_string(), format!("{}; {register}", why.remedy()))),
+    }
+}
