@@ -6,7 +6,7 @@
 use super::{PATIENCE, Process, skip_without};
 use pico_shell::Clock;
 use serde_json::{Value, json};
-use std::net::TcpStream;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -14,11 +14,12 @@ use std::time::Duration;
 use std::{env, fs, process, thread};
 use tungstenite::{Message, WebSocket};
 
-/// A browser with one tab and an empty profile. Dropping it ends the browser.
+/// A browser with an empty profile. Its methods act on the current tab.
+/// Dropping it ends the browser.
 #[derive(Debug)]
 pub struct Browser {
     socket: WebSocket<TcpStream>,
-    /// The protocol's session for the tab.
+    /// The protocol's session for the current tab.
     session: Option<String>,
     commands: u64,
     loads: u64,
@@ -31,6 +32,20 @@ impl Browser {
     /// Starts the browser named by `PICO_BROWSER`, or Chromium from `PATH`. Reports the test as
     /// skipped and returns `None` if there is no browser.
     pub fn start() -> Option<Self> {
+        Self::launch(&[])
+    }
+
+    /// Like [`start`](Self::start), but connects to the given address for each host name pattern,
+    /// and accepts any certificate. The first pattern that matches applies.
+    pub fn start_with_hosts(hosts: &[(&str, SocketAddr)]) -> Option<Self> {
+        let rules: Vec<_> = hosts.iter().map(|(host, to)| format!("MAP {host} {to}")).collect();
+        let rules = rules.join(", ");
+        // This flag replaces the one in `FLAGS`.
+        let rules = format!("--host-resolver-rules={rules}, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1");
+        Self::launch(&[&rules, "--ignore-certificate-errors"])
+    }
+
+    fn launch(flags: &[&str]) -> Option<Self> {
         static STARTED: AtomicUsize = AtomicUsize::new(0);
         let runs = |name: &String| {
             Command::new(name).arg("--version").output().is_ok_and(|it| it.status.success())
@@ -44,7 +59,7 @@ impl Browser {
         let number = STARTED.fetch_add(1, Ordering::Relaxed);
         let profile = env::temp_dir().join(format!("pico-browser-{}-{number}", process::id()));
         let mut command = Command::new(program);
-        command.args(FLAGS).arg(format!("--user-data-dir={}", profile.display()));
+        command.args(FLAGS).args(flags).arg(format!("--user-data-dir={}", profile.display()));
         // Chromium's sandbox refuses to start as root, also in a user namespace.
         #[cfg(unix)]
         if rustix::process::geteuid().is_root() {
@@ -62,15 +77,32 @@ impl Browser {
         let problems = Vec::new();
         let mut browser =
             Self { socket, session: None, commands: 0, loads: 0, problems, process, profile };
-        let tab = browser.command("Target.createTarget", json!({"url": "about:blank"}));
-        let attach = json!({"targetId": tab["targetId"], "flatten": true});
-        let attached = browser.command("Target.attachToTarget", attach);
-        browser.session = attached["sessionId"].as_str().map(Into::into);
-        for domain in ["Page", "Runtime", "Log"] {
-            browser.command(&format!("{domain}.enable"), json!({}));
-        }
-        browser.resize(1280, 800);
+        browser.new_tab();
         Some(browser)
+    }
+
+    /// Opens an empty tab, which becomes the current tab.
+    pub fn new_tab(&mut self) {
+        self.session = None;
+        let tab = self.command("Target.createTarget", json!({"url": "about:blank"}));
+        let attach = json!({"targetId": tab["targetId"], "flatten": true});
+        let attached = self.command("Target.attachToTarget", attach);
+        self.session = attached["sessionId"].as_str().map(Into::into);
+        for domain in ["Page", "Runtime", "Log"] {
+            self.command(&format!("{domain}.enable"), json!({}));
+        }
+        self.resize(1280, 800);
+    }
+
+    /// Returns the ID of the current tab.
+    pub fn tab(&self) -> String {
+        self.session.clone().unwrap_or_default()
+    }
+
+    /// Makes the tab with this ID the current tab.
+    pub fn switch_to(&mut self, tab: &str) {
+        self.session = Some(tab.into());
+        self.command("Page.bringToFront", json!({}));
     }
 
     /// Navigates to `url` and waits until the page has loaded.
@@ -126,6 +158,16 @@ impl Browser {
         let act =
             "(one) => { if (one.disabled) return false; one.focus(); one.click(); return true; }";
         self.wait_until(&format!("{}.some({act})", all(selector)));
+    }
+
+    /// Like [`click`](Self::click), and then waits until another page has loaded.
+    #[track_caller]
+    pub fn click_and_load(&mut self, selector: &str) {
+        let loads = self.loads;
+        self.click(selector);
+        while self.loads == loads {
+            self.receive();
+        }
     }
 
     /// Waits for a text field that matches `selector`, and replaces its content as typing does.

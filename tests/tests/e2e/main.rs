@@ -41,6 +41,7 @@ mod keys;
 mod kit;
 mod lifecycle;
 mod limits;
+mod login;
 mod outages;
 mod proxies;
 mod proxy_protocol;
