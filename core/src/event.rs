@@ -3,6 +3,7 @@
 //! Events complement [notes](crate::note::Note). The set of notes is fixed, while any release can
 //! add events and their fields.
 
+pub use crate::agent::gate::PrivateLink;
 pub use crate::protection::Restriction;
 pub use crate::routing::availability::AgentState;
 pub use crate::routing::outliers::EjectionCause;
@@ -53,6 +54,26 @@ pub enum Event {
         service: String,
         /// Who can reach the listener.
         access: ListenerAccess,
+    },
+    /// A private listener is online, or its link has changed.
+    #[non_exhaustive]
+    LinkChanged {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
+        /// The public URL to which the link is relative, or empty if the server has sent none.
+        url: String,
+        /// The link, which is a secret.
+        link: PrivateLink,
+    },
+    /// The private link of a listener has expired.
+    #[non_exhaustive]
+    LinkExpired {
+        /// The endpoint of the listener.
+        endpoint: EndpointId,
+        /// The service's address.
+        service: String,
     },
     /// A listener's only tunnel has stopped responding, so the agent opens another one.
     #[non_exhaustive]

@@ -23,6 +23,7 @@ pub mod admin {
 /// The state machine of an agent, with all features, and its options and messages.
 pub mod agent {
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client, accept_http};
+    pub use crate::agent::gate::{Gate, PrivateLink};
     pub use crate::agent::health::options::{HealthCheck, HealthProbe};
     pub use crate::agent::in_process::InProcess;
     pub use crate::agent::machine::Agent;
@@ -33,7 +34,7 @@ pub mod agent {
     };
     pub use crate::agent::status::{Outcomes, Status};
     pub use crate::endpoints::prefix::PathPrefix;
-    pub use crate::protection::AccessReport;
+    pub use crate::protection::{AccessReport, LOGIN_UNSUPPORTED};
 }
 
 /// The JSON responses of cluster-wide queries.
@@ -128,6 +129,11 @@ pub mod management {
     pub use crate::server::management::backup::decode_page;
     pub use crate::shared_map::SharedMap;
     pub use crate::traffic::Totals;
+}
+
+/// The secrets of private links in HTTP messages.
+pub mod link {
+    pub use crate::agent::calls::link::{Presented, strip_response, take_secrets};
 }
 
 /// The values of access rules.

@@ -408,7 +408,7 @@ pub struct Request {
     pub endpoint: String,
     /// The client's IP address, as far as this node can determine it. Always `None` on an agent.
     pub client: Option<IpAddr>,
-    /// The subject of the client's token, if there is one. Always `None` on an agent.
+    /// The user who has logged in, or on a node also the subject of the client's token.
     pub subject: Option<String>,
     /// The HTTP method.
     pub method: String,

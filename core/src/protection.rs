@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
 pub(crate) enum Protection {
-    /// The agent has no password, and yields to any agent that has one.
+    /// The agent requires no credentials, and yields to any agent that does.
     Yield,
     /// The agent states nothing, as older agents do.
     #[default]
@@ -58,11 +58,15 @@ pub enum Restriction {
     Networks,
     /// Only some methods or paths are allowed.
     Requests,
+    /// Clients must log in with an allowed account.
+    Login,
+    /// Clients need the agent's private link.
+    Link,
 }
 
 impl Restriction {
-    /// All restrictions, in the order of their bits in an ACCESS frame.
-    pub(crate) const ALL: [Self; 7] = [
+    /// All restrictions. The first eight are in the order of their bits in an ACCESS frame.
+    pub(crate) const ALL: [Self; 9] = [
         Self::Blocked,
         Self::Private,
         Self::Token,
@@ -70,7 +74,14 @@ impl Restriction {
         Self::Certificate,
         Self::Networks,
         Self::Requests,
+        Self::Login,
+        Self::Link,
     ];
+
+    /// Returns whether an HTTP listener with this restriction counts as protected.
+    pub const fn is_credential(self) -> bool {
+        matches!(self, Self::Password | Self::Login | Self::Link)
+    }
 
     /// Returns the name used in JSON output.
     pub const fn name(self) -> &'static str {
@@ -82,6 +93,8 @@ impl Restriction {
             Self::Certificate => "certificate",
             Self::Networks => "networks",
             Self::Requests => "requests",
+            Self::Login => "login",
+            Self::Link => "link",
         }
     }
 }
@@ -103,7 +116,7 @@ pub struct AccessReport {
 impl AccessReport {
     pub(crate) fn encode(&self) -> Vec<u8> {
         let has = Restriction::ALL.map(|one| u8::from(self.restrictions.contains(&one)));
-        let restrictions = has.iter().rev().fold(0, |bits, bit| bits << 1 | bit);
+        let restrictions = has.iter().take(8).rev().fold(0, |bits, bit| bits << 1 | bit);
         let flags = u8::from(self.shared) | u8::from(self.standby) << 1;
         let nodes = self.nodes.iter().flat_map(|boot| boot.0.to_be_bytes());
         [restrictions, flags].into_iter().chain(nodes).collect()
@@ -112,7 +125,7 @@ impl AccessReport {
     pub(crate) fn decode(payload: &[u8]) -> Option<Self> {
         let ([bits, flags], rest) = payload.split_first_chunk::<2>()?;
         let (nodes, []) = rest.as_chunks::<8>() else { return None };
-        let all = Restriction::ALL.into_iter().enumerate();
+        let all = Restriction::ALL.into_iter().take(8).enumerate();
         Some(Self {
             restrictions: all.filter(|(at, _)| (bits >> at) & 1 == 1).map(|(_, it)| it).collect(),
             shared: flags & 1 != 0,
@@ -124,6 +137,8 @@ impl AccessReport {
 
 /// The handshake header with which an agent requests ACCESS frames, and a node confirms them.
 pub(crate) const REPORTS: &str = "x-pico-access";
+/// The code with which an agent gives up a listener that needs login on a server without it.
+pub const LOGIN_UNSUPPORTED: &str = "login_unsupported";
 /// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.
 pub(crate) const NODES_MAX: usize = 32;
 

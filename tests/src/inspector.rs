@@ -119,6 +119,7 @@ pub fn captured(number: u64, target: &[u8], headers: &[(&str, &[u8])], body: &[u
         origin: Some("http://localhost:3000".into()),
         public_url: None,
         client: None,
+        user: None,
         http2: false,
         head: RequestHead::new(http::Method::POST, target, fields),
         replay: None,

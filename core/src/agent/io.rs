@@ -17,6 +17,7 @@ use crate::outbox::Outbox;
 use crate::seed::Dice;
 use crate::time::{Instant, Monotonic};
 use crate::timers::Agenda;
+use crate::wall::Wall;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -33,6 +34,8 @@ pub(super) struct Io {
     pub(super) events: Events,
     /// The inspector's loopback port, if there is an inspector.
     pub(super) inspector: Option<u16>,
+    /// The latest wall-clock time from the driver, and when it arrived.
+    wall: Option<(Wall, Instant)>,
     ids: ConnIds,
     sockets: ConnMap<Socket>,
     /// Connections whose state machines may have pending actions.
@@ -55,6 +58,8 @@ pub(super) enum Timer {
     Handovers,
     /// The timeout of the oldest password check.
     Passwords,
+    /// The next check whether private links have expired.
+    Links,
     /// The longest wait of an early response for the rest of its request.
     DeferredEnd(CallId),
     /// The timeout of a replay.
@@ -142,6 +147,7 @@ impl Io {
             timers: Agenda::new(),
             events: Events::default(),
             inspector: None,
+            wall: None,
             ids: ConnIds::new(Side::Dialed),
             sockets: ConnMap::new(),
             dirty: VecDeque::new(),
@@ -151,6 +157,16 @@ impl Io {
 
     pub(super) fn now(&self) -> Instant {
         self.clock.now()
+    }
+
+    pub(super) fn set_wall(&mut self, wall: Wall) {
+        self.wall = Some((wall, self.now()));
+    }
+
+    /// Returns the wall-clock time, unless the driver has never sent it.
+    pub(super) fn wall(&self) -> Option<Wall> {
+        let (wall, at) = self.wall?;
+        Some(Wall::from_unix(wall.as_unix().saturating_add(self.now().since(at).as_secs())))
     }
 
     pub(super) fn note(&mut self, note: Note) {

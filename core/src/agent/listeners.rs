@@ -1,6 +1,7 @@
 //! The listeners of an agent, each of which maps an endpoint to local services.
 
 use super::backends::{Backend, BackendKey, BackendKeys, OUTLIVES};
+use super::gate::{Gate, PrivateLink};
 use super::io::Io;
 use super::message::ListenerId;
 use super::options::{ListenerOptions, RouteOptions, TcpOptions};
@@ -18,6 +19,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::iter;
+use core::mem::discriminant;
 use http::Method;
 
 /// Identifies a listener within the agent. Unlike a [`ListenerId`], a key is never reused.
@@ -94,6 +96,9 @@ pub(super) struct Listener {
     pub(super) public_url: Option<String>,
     /// The access rule that the agent enforces for the service, if any.
     pub(super) rule: Option<Box<EndpointRule>>,
+    pub(super) gate: Option<Box<Gate>>,
+    /// Whether CORS preflights need no credentials.
+    pub(super) cors_preflight: bool,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
     /// Whether this public TCP listener has a private successor, and so accepts no connections.
@@ -184,6 +189,8 @@ impl Listeners {
         let is_same_service = listener.backend.name == successor.service_name();
         if is_same_service {
             listener.rule = successor.rule.clone().map(Box::new);
+            listener.gate = successor.gate.clone().map(Box::new);
+            listener.cors_preflight = successor.cors_preflight;
             let is_private = |tcp: Option<TcpOptions>| tcp.is_some_and(|tcp| tcp.private);
             listener.withdrawn = is_private(successor.tcp) && !is_private(listener.tcp);
         }
@@ -312,6 +319,8 @@ impl Listener {
             tcp,
             withdrawn: false,
             rule: rule.map(Box::new),
+            gate: options.gate.map(Box::new),
+            cors_preflight: options.cors_preflight,
         }
     }
 
@@ -327,6 +336,8 @@ impl Listener {
         self.endpoint == new.endpoint
             && privacy(self) == privacy(new)
             && self.restrictions() == new.restrictions()
+            // The kind of gate decides which nodes are usable, and the listener's precedence.
+            && self.gate.as_deref().map(discriminant) == new.gate.as_deref().map(discriminant)
             // Only TCP calls record their client, to be checked against the new networks.
             && (self.tcp.is_some() || new.allows_clients_of(self))
     }
@@ -345,5 +356,9 @@ impl Listener {
             Some(rule) => (&rule.access, &rule.methods, &rule.paths),
             None => (&Access::Public, &[], &[]),
         }
+    }
+
+    pub(super) fn link(&self) -> Option<&PrivateLink> {
+        if let Some(Gate::Link(link)) = self.gate.as_deref() { Some(link) } else { None }
     }
 }

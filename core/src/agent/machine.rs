@@ -16,9 +16,11 @@
 
 use super::backends::Backend;
 use super::calls::{CallId, Callers, Calls, replay};
+use super::gate::Gate;
 use super::handovers::Handovers;
 use super::health::{self, Health};
 use super::io::{Change, Connection, Io, Timer};
+use super::link_expiry::LinkExpiry;
 use super::listeners::{ListenerKey, Listeners};
 use super::message::{ListenerId, Message};
 use super::names::{Answer, Waiter};
@@ -60,6 +62,7 @@ pub struct Agent {
     services: Services,
     health: Health,
     handovers: Handovers,
+    links: LinkExpiry,
     phase: Phase,
     /// Removed listeners whose tunnels are still draining.
     removed: Vec<ListenerKey>,
@@ -102,6 +105,7 @@ impl Agent {
             health: Health::new(&io.limits),
             io,
             handovers: Handovers::default(),
+            links: LinkExpiry::default(),
             phase: Phase::Fresh,
             removed: Vec::new(),
             grace: options.grace,
@@ -196,6 +200,7 @@ impl Agent {
         {
             self.services.add(self.listeners.get(key).backend.key);
             self.set_routes(key, &routes);
+            self.links.track(&mut self.io, key, self.listeners.get(key));
             if let Some(check) = check {
                 self.check(|health, cx| health.add(cx, key, check));
             }
@@ -209,6 +214,7 @@ impl Agent {
     fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
         for old in self.handovers.predecessors(id).collect::<Vec<_>>() {
             self.adopt_rule(old, &options);
+            self.apply_gate(old, options.gate.as_ref());
         }
         // An offline listener starts over, because the server may have rejected it for good.
         if let Some(key) = self.listeners.key_of(id)
@@ -219,6 +225,7 @@ impl Agent {
         {
             self.set_routes(key, &options.routes);
             self.tunnels.update(&mut self.io, key, self.listeners.get(key));
+            self.apply_gate(key, options.gate.as_ref());
             let check = options.health_check.filter(|_| options.in_process.is_none());
             self.check(|health, cx| health.update(cx, key, check));
             for call in self.calls.denied_by(key, self.listeners.get(key)) {
@@ -228,6 +235,7 @@ impl Agent {
         }
         if let Some(old) = self.listeners.release_id(id) {
             self.adopt_rule(old, &options);
+            self.apply_gate(old, options.gate.as_ref());
             self.tunnels.supersede(old);
             self.handovers.begin(&mut self.io, old, id);
         }
@@ -265,6 +273,30 @@ impl Agent {
         }
     }
 
+    /// Follows the reload of a listener, whose configuration now has `gate`.
+    fn apply_gate(&mut self, key: ListenerKey, gate: Option<&Gate>) {
+        self.links.track(&mut self.io, key, self.listeners.get(key));
+        if let Some(gate) = gate {
+            self.abort_barred(key, gate);
+        }
+    }
+
+    /// Aborts the calls of a listener that `gate` does not admit, such as open WebSockets.
+    fn abort_barred(&mut self, key: ListenerKey, gate: &Gate) {
+        for call in self.calls.barred_by(key, gate, self.io.wall()) {
+            self.serve(|services, cx| services.abort(cx, call, Reason::Forbidden));
+        }
+    }
+
+    fn expire_links(&mut self) {
+        for key in self.links.check(&mut self.io) {
+            if let Some(gate) = self.listeners.get(key).gate.clone() {
+                self.abort_barred(key, &gate);
+            }
+            self.tunnels.report_link_expiry(&mut self.io, key);
+        }
+    }
+
     /// Starts draining listeners whose IDs have been released.
     fn remove_listeners(&mut self, keys: &[ListenerKey]) {
         self.tunnels.stop(&mut self.io, keys);
@@ -283,6 +315,7 @@ impl Agent {
         self.serve(|services, cx| services.end_resumable(cx, Some(key)));
         debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
         self.check(|health, cx| health.remove(cx, key));
+        self.links.remove(key);
         self.io.timers.forget(Timer::Grace(Some(key)));
         self.tunnels.remove(&mut self.io, key);
         let backends = self.listeners.remove(key);
@@ -511,6 +544,7 @@ impl Agent {
                 let calls = self.calls.passwords.expire(io.now());
                 self.resume_calls(calls, Err(Reason::Overloaded));
             }
+            Timer::Links => self.expire_links(),
             Timer::DeferredEnd(call) => self.serve(|_, cx| cx.tick_deferred_end(call)),
             Timer::Replay(call) => {
                 self.serve(|services, cx| replay::abort(services, cx, call, Reason::Canceled));
@@ -542,11 +576,12 @@ impl Machine for Agent {
             return;
         }
         match input {
-            // An agent has no listening or UDP sockets, and does not use wall-clock time.
-            Input::Accepted { .. }
-            | Input::Unlistened(_)
-            | Input::Datagram { .. }
-            | Input::Wall(_) => {}
+            // An agent has no listening or UDP sockets.
+            Input::Accepted { .. } | Input::Unlistened(_) | Input::Datagram { .. } => {}
+            Input::Wall(wall) => {
+                self.io.set_wall(wall);
+                self.expire_links();
+            }
             // A connection that uses TLS or a proxy is not ready until `Input::Negotiated`.
             Input::Connected { conn, .. } if !self.io.is_plain(conn) => {}
             Input::Connected { conn, .. } | Input::Negotiated { conn, .. } => {

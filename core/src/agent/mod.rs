@@ -14,12 +14,14 @@
 
 pub(crate) mod admin;
 mod backends;
-mod calls;
+pub(crate) mod calls;
 pub(crate) mod capture;
+pub(crate) mod gate;
 mod handovers;
 pub(crate) mod health;
 pub(crate) mod in_process;
 mod io;
+mod link_expiry;
 mod listeners;
 mod liveness;
 pub(crate) mod machine;

@@ -1,6 +1,7 @@
 //! The configuration of an agent and its listeners.
 
 use super::capture::CaptureOptions;
+use super::gate::Gate;
 use super::health::options::HealthCheck;
 use super::in_process::InProcess;
 use super::message::Token;
@@ -150,6 +151,10 @@ pub struct ListenerOptions {
     pub protocol: Option<Protocol>,
     /// An access rule, which can only restrict what the node allows.
     pub rule: Option<EndpointRule>,
+    /// A private link or a login that clients need in addition to passing `rule`.
+    pub gate: Option<Gate>,
+    /// Whether CORS preflights need no credentials.
+    pub cors_preflight: bool,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
@@ -218,6 +223,8 @@ impl ListenerOptions {
             wire: Wire::Plain,
             protocol: None,
             rule: None,
+            gate: None,
+            cors_preflight: false,
             health_check: None,
             tcp: None,
             forwarded_host: ForwardedHost::Public,

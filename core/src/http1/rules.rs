@@ -200,6 +200,10 @@ pub(crate) const CONNECTION: &str = "x-pico-connection";
 /// client's address.
 pub(crate) const CLIENT: &str = "x-pico-client";
 
+/// The header in which a client sends credentials for Pico, if `Authorization` is for the service.
+/// A node passes it to the agent if it has a password that is not for the node.
+pub(crate) const AUTHORIZATION: &str = "x-pico-authorization";
+
 /// The header of a TCP call that carries the client's address and the address it connected to.
 pub(crate) const ADDRESSES: &str = "x-pico-addresses";
 
@@ -222,7 +226,7 @@ pub(crate) const RESUME: &str = "x-pico-resume";
 
 /// Returns whether a field is one of the internal headers that travel to the agent's tunnel.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
-    [CONNECTION, CLIENT, ADDRESSES, USER, DUPLEX, RESUME, IDENTITY]
+    [CONNECTION, CLIENT, AUTHORIZATION, ADDRESSES, USER, DUPLEX, RESUME, IDENTITY]
         .iter()
         .any(|known| is(name, known.as_bytes()))
 }

@@ -63,7 +63,8 @@ fn a_guard_that_cannot_apply_is_a_usage_error(on: &Runtime) {
         ("tcp 1", "PICO_BASIC_AUTH", "a:b"),
         ("agent tcp a 1", "PICO_BASIC_AUTH", "a:b"),
         ("tcp 1", "PICO_SERVICE_ACCESS_PATHS", "/a"),
-        ("http 1", "PICO_SERVICE_ACCESS_PRIVATE", "true"),
+        ("tcp 1", "PICO_SERVICE_ACCESS_ALLOW", "user:1"),
+        ("http 1", "PICO_SERVICE_ACCESS_ALLOW", ""),
     ] {
         let output = on.command().args(command.split(' ')).arg(&url).env(variable, value).output();
         assert_eq!(output.expect("pico runs").status.code(), Some(2), "{command} {variable}");

@@ -78,6 +78,10 @@ pub(super) fn run<P: Platform>(
     let mut plan = Plan::new(agent, notes)?.with_events(move |event| {
         if let Event::AccessChanged { endpoint, service, access, .. } = &event {
             shown.access(endpoint.as_str(), service, access);
+        } else if let Event::LinkChanged { endpoint, service, url, link, .. } = &event {
+            shown.link(endpoint.as_str(), service, url, link);
+        } else if let Event::LinkExpired { endpoint, service, .. } = &event {
+            shown.link_expired(endpoint.as_str(), service);
         }
         if let Event::ServiceMismatch { endpoint, service, mismatch, .. } = &event {
             shown.mismatch(endpoint.as_str(), service, *mismatch);

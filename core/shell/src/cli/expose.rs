@@ -99,7 +99,6 @@ fn single(protocol: &'static str, form: Form) -> Command {
         .action(ArgAction::Append)
         .env("PICO_BASIC_AUTH")
         .hide_env_values(true);
-    let private = flag(PRIVATE, "Allow only clients that are logged in as the same user");
     let route = option(ROUTE, "PATH=SERVICE", "Send a path to another service, as in /api=8000")
         .long_help(ROUTE_HELP)
         .action(ArgAction::Append);
@@ -108,18 +107,60 @@ fn single(protocol: &'static str, form: Form) -> Command {
         .allow_missing_positional(true)
         .args([endpoint, service])
         .args((protocol == HTTP).then_some(basic_auth))
+        .args(access_flags(protocol))
         .args([route, spa].into_iter().filter(|_| protocol == HTTP))
-        .args((protocol == TCP).then_some(private))
         .args(options())
+}
+
+/// Defines the short forms of `service.access` keys.
+fn access_flags(protocol: &str) -> Vec<Arg> {
+    if protocol == TCP {
+        return vec![flag(PRIVATE, "Allow only clients that are logged in as the same user")];
+    }
+    vec![
+        flag(PRIVATE, "Print a link, and allow only clients that have opened it"),
+        option(ALLOW, "ACCOUNT", "Require a browser login, such as '*@example.com' or group:NAME")
+            .action(ArgAction::Append),
+        option(LINK_LIFETIME, "DURATION", "Time after which the link expires [default: 24h]")
+            .hide_short_help(true),
+        option(CORS_PREFLIGHT, "true|false", "Pass CORS preflight requests without credentials")
+            .num_args(0..=1)
+            .require_equals(true)
+            .default_missing_value("true")
+            .hide_short_help(true),
+    ]
+}
+
+/// Applies the flags of [`access_flags`].
+fn set_access(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(), Refusal> {
+    if matches!(matches.try_get_one::<bool>(PRIVATE), Ok(Some(true))) {
+        if name == TCP && agent.settings.token.is_none() {
+            let why = "--private requires a token; run pico login, or set connect.token-file";
+            return Err(Refusal(why.into()));
+        }
+        agent.set_access(PRIVATE, ["true"].into_iter()).map_err(Refusal)?;
+    }
+    for key in [ALLOW, LINK_LIFETIME, CORS_PREFLIGHT] {
+        if let Ok(Some(values)) = matches.try_get_many::<String>(key) {
+            let set = agent.set_access(key, values.map(String::as_str));
+            set.map_err(|why| Refusal(format!("--{key}: {why}")))?;
+        }
+    }
+    Ok(())
 }
 
 /// Explains a `flag` that `command` lacks because it belongs to the other protocol.
 pub(super) fn wrong_protocol(command: &Command, flag: &str) -> Option<&'static str> {
     let has = |name: &str| command.get_arguments().any(|it| it.get_id() == name);
     match flag.strip_prefix("--")? {
-        PRIVATE if has(BASIC_AUTH) => {
-            Some("--private applies only to TCP; for HTTP, use --basic-auth USER:PASSWORD")
+        ALLOW if has(PRIVATE) => Some(
+            "--allow applies only to HTTP, because it needs a browser; for TCP, use --private or \
+             --service.access.networks",
+        ),
+        LINK_LIFETIME if has(PRIVATE) => {
+            Some("--link-lifetime applies only to HTTP; a private TCP endpoint has no link")
         }
+        CORS_PREFLIGHT if has(PRIVATE) => Some("--cors-preflight applies only to HTTP"),
         BASIC_AUTH if has(PRIVATE) => Some(
             "--basic-auth applies only to HTTP; for TCP, use --private or --service.access.networks",
         ),
@@ -195,13 +236,7 @@ pub(super) fn settings(
     {
         agent.add_user(credentials).map_err(|why| Refusal(format!("--{BASIC_AUTH}: {why}")))?;
     }
-    if matches!(matches.try_get_one::<bool>(PRIVATE), Ok(Some(true))) {
-        if agent.settings.token.is_none() {
-            let why = "--private requires a token; run pico login, or set connect.token-file";
-            return Err(Refusal(why.into()));
-        }
-        agent.set_private();
-    }
+    set_access(&mut agent, name, matches)?;
     for route in matches.try_get_many::<String>(ROUTE).ok().flatten().unwrap_or_default() {
         agent.add_route_flag(route)?;
     }
@@ -219,6 +254,10 @@ pub(super) fn settings(
         (_, true) => Show::Json,
         (false, false) => Show::Auto,
     };
+    if show == Show::Nothing && agent.gates.has_links() {
+        let why = "--quiet would hide the private link, which is never logged; use --json instead";
+        return Err(Refusal(why.into()));
+    }
     // Do not also log the events that the screen shows, unless `log.level` was set explicitly.
     let is_set = |key: &str| effective.iter().any(|row| row.key == key && row.from != "default");
     if show != Show::Nothing && !is_set("log.level") {
@@ -261,9 +300,12 @@ const HTTP: &str = "http";
 const TCP: &str = "tcp";
 const START: &str = "start";
 const ADDR: &str = "addr";
+const ALLOW: &str = "allow";
 const BASIC_AUTH: &str = "basic-auth";
+const CORS_PREFLIGHT: &str = "cors-preflight";
 const ENDPOINT: &str = "endpoint";
 const JSON: &str = "json";
+const LINK_LIFETIME: &str = "link-lifetime";
 const PRIVATE: &str = "private";
 const QUIET: &str = "quiet";
 const ROUTE: &str = "route";

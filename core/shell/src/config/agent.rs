@@ -3,6 +3,7 @@
 mod access;
 mod folder;
 mod forwarding;
+mod gates;
 mod health_check;
 mod host_header;
 mod http_version;
@@ -17,6 +18,7 @@ mod tcp;
 use access::ServiceAccess;
 pub(crate) use folder::Folder;
 use forwarding::Forwarding;
+pub(crate) use gates::Gates;
 use health_check::ServiceHealth;
 use host_header::host_header_of;
 use http_version::HttpVersion;
@@ -44,6 +46,7 @@ use pico_core::Limits;
 use pico_core::agent::{HostHeader, Listener, Server, Settings, service_name};
 use pico_core::endpoints::Users;
 use pico_core::internal::agent::{HealthCheck, Options};
+use pico_core::internal::login::AllowList;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
 use std::collections::BTreeMap;
@@ -97,6 +100,7 @@ pub struct Agent {
     pub(crate) inspector: InspectorSettings,
     /// Default access rules for services. A listener can override them.
     access: ServiceAccess,
+    pub(crate) gates: Gates,
     /// Whether the agent reports who can reach its listeners, for the screen.
     pub(crate) report_access: bool,
     /// Whether a password takes precedence among the agents of an endpoint, as for `pico http`.
@@ -159,6 +163,9 @@ impl Agent {
         if runnable && let Some(from) = layers.empty_source(CONFIG) {
             errors.add(format!("{from} is empty; expected a file with a list of listeners"));
         }
+        for from in layers.blank_sources("access.allow") {
+            errors.add(format!("{from}: access.allow: {}", AllowList::EMPTY));
+        }
         agent.add_items(&layers, runnable, &mut errors);
         agent.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));
         if runnable {
@@ -189,9 +196,10 @@ impl Agent {
             return Err(Refusal(unused));
         }
         self.health_checks.extend(self.health.to_check().map(|check| (0, check)));
-        let rule = self.access.rule(&listener.endpoint, &mut self.users);
-        let rule = rule.map_err(|why| Refusal(format!("service.access.{why}")))?;
-        self.settings.service_rules = vec![rule];
+        let access = self.access.clone();
+        (access.check_only_listener())
+            .and_then(|()| self.guard_http(&access, &listener.endpoint))
+            .map_err(|why| Refusal(format!("service.access.{why}")))?;
         if !tls && !self.routes.has_tls_flag() && self.service_tls != ClientTls::default() {
             return Err(Refusal(format!("service.tls: SERVICE {NEEDS_HTTPS}")));
         }
@@ -207,7 +215,8 @@ impl Agent {
     }
 
     fn clear_listeners(&mut self) {
-        if self.settings.service_rules.iter().any(Option::is_some) || self.tcp.has_private() {
+        let has_rules = self.settings.service_rules.iter().any(Option::is_some);
+        if has_rules || self.tcp.has_private() || !self.gates.is_empty() {
             let why = "this command ignores the file's listeners, including their own access keys; \
                        only service.access applies. To run the listeners, use pico agent start";
             self.warnings.push(why.into());
@@ -216,6 +225,7 @@ impl Agent {
         self.settings.service_wires.clear();
         self.settings.service_protocols.clear();
         self.settings.service_rules.clear();
+        self.gates = Gates::default();
         self.listener_forwarding.clear();
         self.tcp.clear();
         self.in_process = InProcessServices::default();
@@ -234,6 +244,7 @@ impl Agent {
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.health_check = self.health_checks.get(&index).cloned();
             listener.tcp = self.tcp.get(listener);
+            self.gates.apply(index, listener);
             listener.in_process = self.in_process.of_listener.get(&index).cloned();
             self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
             listener.routes = self.routes.options(index);
@@ -338,6 +349,7 @@ impl Default for Agent {
             password_wins: false,
             diagnose_services: false,
             access: ServiceAccess::default(),
+            gates: Gates::default(),
             tcp: TcpListeners::default(),
             in_process: InProcessServices::default(),
             folders: BTreeMap::new(),

@@ -108,6 +108,11 @@ impl Layers {
         self.given.contains_key(key)
     }
 
+    /// Returns the places where a security setting whose name ends with `suffix` is blank.
+    pub(super) fn blank_sources(&self, suffix: &str) -> impl Iterator<Item = &str> {
+        self.blank.iter().filter(move |(name, _)| name.ends_with(suffix)).map(|(_, from)| &**from)
+    }
+
     /// Returns warnings about a configuration that has no errors.
     pub(super) fn warnings(&self) -> Vec<String> {
         let blank = self.blank.iter().map(|(name, from)| {

@@ -31,7 +31,7 @@ mod warning;
 
 pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use agent::Agent;
-pub(crate) use agent::{AdminAddress, Folder, listener, read_token, tcp_listener};
+pub(crate) use agent::{AdminAddress, Folder, Gates, listener, read_token, tcp_listener};
 #[cfg(all(unix, feature = "cli"))]
 pub(crate) use cluster::Cluster;
 #[cfg(feature = "cli")]

@@ -203,13 +203,14 @@ service |
 `service.retry-for` | Forwarding options for this service only |
 | `protocol` | `auto\\|http1\\|h2c\\|h2\\|tcp` | `service.protocol` | Protocol to use with this \
 service. A `tcp://HOST:PORT` address implies `tcp`. The only other options of a TCP listener \
-are `proxy-protocol`, `retry-for`, `access.networks` and the health check |
+are `proxy-protocol`, `retry-for`, `access.networks`, `access.private` and the health check |
 | `proxy-protocol` | `off\\|v1\\|v2` | `service.proxy-protocol` | PROXY protocol header to send to \
 this TCP service |
 | `health-check`, `health-check-interval`, `health-check-timeout`, `health-check-failures`, \
 `health-check-successes` | same as in `service` | `service.health-check` and so on | Health check \
 for this service only |
-| `access.methods`, `access.paths`, `access.networks`, `access.users-file` | same as in \
+| `access.methods`, `access.paths`, `access.networks`, `access.users-file`, `access.private`, \
+`access.link-lifetime`, `access.allow`, `access.cors-preflight` | same as in \
 `service.access` | `service.access` | Access control for this service only |
 | `tls.root-cas`, `tls.cert`, `tls.key`, `tls.server-name`, `tls.insecure-skip-verify` | same as \
 in `service.tls` | `service.tls` | TLS options for this service only |

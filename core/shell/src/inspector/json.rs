@@ -80,6 +80,7 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
         "endpoint": start.endpoint.as_str(),
         "service": start.origin.as_ref().unwrap_or(&start.service),
         "client": start.client.map(|ip| ip.to_string()),
+        "user": start.user,
         "request_id": start.head.fields.get("x-request-id").map(text),
         "replay_of": start.replay.map(|ids| ids.original),
         "http": if start.http2 { 2 } else { 1 },

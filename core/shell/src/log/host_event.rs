@@ -2,7 +2,7 @@
 
 use super::Part;
 use super::event::PROCESS;
-use pico_core::event::{AgentState, ConnectionChange, Event, Restriction, Shortcut, StrandedCause};
+use pico_core::event::{AgentState, ConnectionChange, Event, Shortcut, StrandedCause};
 use pico_core::routing::EndpointId;
 use tracing::{info, warn};
 
@@ -137,10 +137,13 @@ pub fn agent_event(event: &Event) {
         if access.standby {
             let hint = "another agent serves the endpoint with a password or as private";
             warn!(target: Part::Tunnel.name(), %endpoint, service, hint, "listener on standby");
-        } else if access.shared && access.restrictions.contains(&Restriction::Password) {
-            let hint = "another agent serves the endpoint; make sure that it also has a password";
+        } else if access.shared && access.restrictions.iter().any(|it| it.is_credential()) {
+            let hint = "another agent serves the endpoint; make sure that it is also protected";
             warn!(target: Part::Tunnel.name(), %endpoint, service, hint, "endpoint shared");
         }
+    } else if let Event::LinkExpired { endpoint, service, .. } = event {
+        let hint = "restart the agent for a new link, or raise service.access.link-lifetime";
+        warn!(target: Part::Tunnel.name(), %endpoint, service, hint, "private link expired");
     } else if let Event::ServiceHealthy { endpoint, service, first: true, .. } = event {
         info!(target: PROCESS, %endpoint, service, "service healthy");
     } else if let Event::ServiceHealthy { endpoint, service, .. } = event {

@@ -3,6 +3,7 @@
 use super::escape;
 use pico_core::Reason;
 use pico_core::host::Fault;
+use pico_core::internal::agent::LOGIN_UNSUPPORTED;
 use pico_core::internal::tcp;
 use pico_core::note::{ProxyError, TlsError, Why};
 use std::sync::OnceLock;
@@ -26,6 +27,7 @@ pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
             format!("the server no longer accepts the token{}", diagnose_token(401, endpoint))
         }
         Why::Reason(Reason::NotImplemented) => NO_TCP.into(),
+        Why::Reason(Reason::UpgradeRequired) => NO_LOGIN.into(),
         Why::Reason(reason) => match mtu_hint(reason) {
             Some(hint) => format!("{reason} ({hint})"),
             None => reason.to_string(),
@@ -86,6 +88,7 @@ pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
         () if is(Reason::Unauthenticated) => diagnose_token(401, endpoint),
         () if is(Reason::Forbidden) => diagnose_token(403, endpoint),
         () if code == tcp::UNSUPPORTED => format!(": {NO_TCP}"),
+        () if code == LOGIN_UNSUPPORTED => format!(": {NO_LOGIN}"),
         () => String::new(),
     };
     format!("{status} {code}{hint}")
@@ -118,6 +121,8 @@ pub(crate) const CERTIFICATE_REQUIRED: u8 = 116;
 const WRONG_PORT: &str = "check that connect.url points to the upstream port of a Pico server";
 const TLS_PORT: &str = ": if this port uses TLS, connect.url must start with https://";
 const PROXY_PORT: &str = ": this is the proxy port; set connect.url to the upstream port";
+const NO_LOGIN: &str = "the server offers no browser login, which --allow (access.allow) needs; \
+    ask its operator to set login.issuer, or use --private";
 const NO_TCP: &str = "the server does not support TCP endpoints of this kind; upgrade it to a \
     newer version (a private endpoint also needs a server that requires tokens from agents)";
 

@@ -1,18 +1,79 @@
 //! Access rules that the agent enforces in addition to those of the node (`spec/access.md`).
 
+use super::link::{self, Presented};
+use crate::agent::gate::{Gate, Visitor};
+use crate::agent::listeners::Listener;
 use crate::call::text;
+use crate::endpoints::authentication::is_preflight;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::endpoints::{
     Access, EndpointRule, Lookup, Refused, basic_challenge, basic_credentials, look_up,
 };
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::rules;
+use crate::login::{AllowList, Identity, cookie, wire};
 use crate::reason::Reason;
+use crate::server::answer::Reply;
 use crate::server::{address, answer};
+use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::net::IpAddr;
+use http::Method;
+
+/// How a request has passed the access checks.
+#[derive(Default)]
+pub(super) struct Admitted {
+    /// The password check on which the request still depends, if any.
+    pub(super) password: Option<Box<PasswordCheck>>,
+    pub(super) visitor: Option<Box<Visitor>>,
+}
+
+/// Why a request does not reach the service.
+pub(super) enum Denial {
+    Rule(Refused),
+    /// The agent sends this response, which is an error if it has a reason.
+    Reply(Box<Reply>, Option<Reason>),
+}
+
+/// Checks a request from a node against all of a listener's restrictions, and strips the
+/// credentials that are meant for the agent. `end` is set if the request has no body.
+pub(super) fn admit(
+    listener: &Listener,
+    head: &mut RequestHead,
+    end: bool,
+    now: Option<Wall>,
+) -> Result<Admitted, Denial> {
+    let rule = listener.rule.as_deref();
+    let has_cookie = match listener.link().map(|link| (link, link::take_secrets(link, head))) {
+        // The link's own path is exempt from `methods` and `paths`.
+        Some((link, Presented::Key(has_key))) => {
+            let allows = |client| rule.is_none_or(|rule| rule.allows_client(client));
+            return Err(if clients(&head.fields).into_iter().all(allows) {
+                link::open(link, has_key, &head.fields, now)
+            } else {
+                Denial::Rule((Reason::Forbidden, None))
+            });
+        }
+        Some((_, Presented::Cookie(has_cookie))) => has_cookie,
+        None => false,
+    };
+    if listener.cors_preflight && end && is_preflight(head) {
+        admit_preflight(rule, head).map_err(Denial::Rule)?;
+        return Ok(Admitted { password: None, visitor: Some(Box::new(Visitor::Preflight)) });
+    }
+    let password = rule.map_or(Ok(None), |rule| check(rule, head)).map_err(Denial::Rule)?;
+    let visitor = match listener.gate.as_deref() {
+        Some(Gate::Link(link)) => {
+            link::check(link, has_cookie, head, now, listener.cors_preflight)?;
+            Some(Visitor::Guest)
+        }
+        Some(Gate::Login(allow)) => Some(Visitor::User(admit_user(allow, head)?)),
+        None => None,
+    };
+    Ok(Admitted { password, visitor: visitor.map(Box::new) })
+}
 
 /// Checks a request from a node against the listener's access rule, and strips the Basic credentials
 /// that the rule consumed. Returns the password check on which the request still depends, if any.
@@ -28,13 +89,68 @@ pub(super) fn check(
     }
     rule.strip_overrides(&mut head.fields);
     let Access::Basic(users) = &rule.access else { return Ok(None) };
-    let credentials = basic_credentials(&head.fields, AUTHORIZATION);
-    head.fields.retain(|name, _| !rules::is(name, AUTHORIZATION.as_bytes()));
-    match credentials.map(|text| look_up(users, &text, &rule.endpoint)) {
+    let [own, usual] =
+        [rules::AUTHORIZATION, AUTHORIZATION].map(|name| basic_credentials(&head.fields, name));
+    let find = |text: &Vec<u8>| look_up(users, text, &rule.endpoint);
+    // A client can still send the password of a server that no longer requires one.
+    let found = own.as_ref().map(find).filter(|found| !matches!(found, Lookup::Rejected));
+    // A browser adds its stored password even if a script has set the other header.
+    if found.is_none() || own == usual {
+        head.fields.retain(|name, _| !rules::is(name, AUTHORIZATION.as_bytes()));
+    }
+    match found.or_else(|| usual.as_ref().map(find)) {
         Some(Lookup::Accepted) => Ok(None),
         Some(Lookup::Check(check)) => Ok(Some(check)),
         Some(Lookup::Rejected) | None => Err(basic_challenge(rule.endpoint.as_str())),
     }
+}
+
+/// Checks a CORS preflight against the rule as if it were the request that it announces, and
+/// removes all headers with which it could act as another request or as a user.
+fn admit_preflight(rule: Option<&EndpointRule>, head: &mut RequestHead) -> Result<(), Refused> {
+    let method = head.fields.only("access-control-request-method");
+    let method = method.and_then(|name| Method::from_bytes(name).ok());
+    let mut announced = head.clone();
+    announced.method = method.ok_or((Reason::BadRequest, None))?;
+    if let Some(rule) = rule {
+        clients(&head.fields).into_iter().try_for_each(|client| rule.check(&announced, client))?;
+    }
+    head.fields.retain(|name, _| {
+        !(rules::is_override_header(name)
+            || rules::is(name, AUTHORIZATION.as_bytes())
+            || rules::is(name, b"cookie"))
+    });
+    wire::set_forwarded(&mut head.fields, None);
+    Ok(())
+}
+
+/// Removes all but the CORS headers from the response to a preflight. Many services answer
+/// `OPTIONS` like `GET`, and the client has presented no credentials.
+pub(super) fn strip_preflight_response(fields: &mut Fields) {
+    const CORS: &[u8] = b"access-control-";
+    fields.retain(|name, _| {
+        name.get(..CORS.len()).is_some_and(|start| start.eq_ignore_ascii_case(CORS))
+            || [&b"allow"[..], b"date", b"vary"].iter().any(|kept| rules::is(name, kept))
+    });
+}
+
+/// Returns the listed user whom the entry node has verified, and names that user to the service.
+/// A refusal is marked, so that the node can start a login or show the denied account.
+fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Denial> {
+    let user = wire::read_identity(&head.fields);
+    // Older entry nodes forward the session cookie, and the identity headers of a trusted proxy.
+    cookie::strip_request(&mut head.fields);
+    wire::set_forwarded(&mut head.fields, user.as_ref());
+    let (reason, message) = match user {
+        Some(user) if allow.allows(&user) => return Ok(user),
+        Some(_) => (Reason::Forbidden, "this account is not allowed to use the endpoint"),
+        None => (Reason::Unauthenticated, "this endpoint requires a login in a browser"),
+    };
+    let request_id = head.fields.get("x-request-id").map(text).unwrap_or_default();
+    let mut reply = answer::error_with_message(reason, &message, &request_id);
+    reply.0.fields.push(rules::ERROR.as_bytes(), reason.told().code.as_bytes());
+    wire::mark(&mut reply.0.fields, allow.groups());
+    Err(Denial::Reply(Box::new(reply), Some(reason)))
 }
 
 /// Returns the possible client addresses of a request, all of which must be allowed.

@@ -1,11 +1,13 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
+use super::access::{Admitted, Denial};
 use super::{
     Call, CallId, Calls, DeferredEnd, Examiner, PrefixRewrite, Request, access, capture_start,
-    heads,
+    heads, link,
 };
 use crate::agent::backends::BackendKey;
 use crate::agent::capture::Direction;
+use crate::agent::gate::Visitor;
 use crate::agent::in_process::client_address;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{ListenerKey, Listeners};
@@ -20,10 +22,12 @@ use crate::host::recipient::Recipient;
 use crate::host::{Action, Fault};
 use crate::http1::{Cause, Defect, framing, rules};
 use crate::id::{ConnId, StreamId};
+use crate::login::wire;
 use crate::note::Note;
 use crate::reason::Reason;
 use crate::resume::handshake::{Secret, Ticket};
 use crate::rpc::{self, Reset, Word};
+use crate::server::answer::Reply;
 use crate::varint::{narrow, wide};
 use crate::{tcp, tunnel};
 use alloc::boxed::Box;
@@ -79,34 +83,47 @@ impl<'a> Callers<'a> {
         let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
         let resumes = is_tcp && crate::resume::is_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
-        let allowed =
-            listener.rule.as_ref().map_or(Ok(None), |rule| access::check(rule, &mut head));
-        let allowed = allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| (why, None)));
+        let allowed = if listener.rule.is_some() || listener.gate.is_some() {
+            access::admit(listener, &mut head, end, self.io.wall())
+        } else {
+            Ok(Admitted::default())
+        };
+        let mut allowed =
+            allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| Denial::Rule((why, None))));
         let route = Route::new(listener, backend, backend.http2(&head.fields, upgrade.is_some()));
         let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
         let address = (is_captured || is_tcp)
             .then(|| client_address(&head).ip())
             .filter(|ip| !ip.is_unspecified());
+        let user = (self.calls.log_requests || is_captured)
+            .then(|| wire::read_identity(&head.fields).map(|user| user.name().into()))
+            .flatten();
         let stripped = path_route.filter(|route| route.strip_prefix);
         let stripped = stripped.map(|route| PrefixRewrite::new(&route.prefix, &head));
         let rewrite =
             if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), backend) };
-        let record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
+        let mut record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
         if let Some(stripped) = &stripped {
             stripped.request(&mut head);
         }
         let tap = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
             let to = (listener, backend);
-            recorder.begin(capture_start(self.io.now(), to, &head, route.http2, address), end)
+            let mut start = capture_start(self.io.now(), to, &head, route.http2, address);
+            start.user.clone_from(&user);
+            recorder.begin(start, end)
         });
         let is_examined = self.calls.diagnose_services && !is_tcp && backend.in_process.is_none();
         let examiner = if is_examined { Examiner::new(&head) } else { Examiner::Off };
+        if let Some(record) = &mut record {
+            record.subject = user;
+        }
         let id = self.calls.insert(Box::new(Call {
             route,
             request: Request::new(head, end, upgrade, client, peer),
             tunnel: Some(tunnel),
             stream,
             tcp_client: address.filter(|_| is_tcp),
+            visitor: allowed.as_mut().ok().and_then(|admitted| admitted.visitor.take()),
             is_resumable: false,
             retry_until: self.io.now() + backend.retry_for,
             moved: 0,
@@ -122,14 +139,15 @@ impl<'a> Callers<'a> {
             tap,
         }));
         self.uplinks.send(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
-        match allowed {
+        match allowed.map(|admitted| admitted.password) {
             _ if !is_match => self.reset(id, Reason::NotImplemented, false),
             // A refusal must also end the suspended connection, so its holder checks the rule.
             _ if resumes => return Some(id),
             _ if self.uplinks.is_paused() => self.reset(id, Reason::Paused, false),
             _ if is_withdrawn => self.deny_tcp(id),
             Err(_) | Ok(Some(_)) if is_tcp => self.deny_tcp(id),
-            Err(refused) => self.deny(id, refused),
+            Err(Denial::Rule(refused)) => self.deny(id, refused),
+            Err(Denial::Reply(reply, reason)) => self.answer(id, *reply, reason),
             Ok(Some(check)) => return self.check_password(id, check),
             Ok(None) => return Some(id),
         }
@@ -204,16 +222,24 @@ impl<'a> Callers<'a> {
     /// Responds to a denied call with an error, without contacting the service.
     fn deny(&mut self, id: CallId, (reason, hint): Refused) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        let request = call.request.head();
-        let (head, bytes) = access::refusal(request, (reason, hint));
-        let end = request.is_some_and(|head| head.method == Method::HEAD);
+        let reply = access::refusal(call.request.head(), (reason, hint));
+        self.answer(id, reply, Some(reason));
+    }
+
+    /// Sends the agent's own response. With a `reason`, the call is logged as refused.
+    fn answer(&mut self, id: CallId, (head, bytes): Reply, reason: Option<Reason>) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let is_head = call.request.head().is_some_and(|head| head.method == Method::HEAD);
+        let end = is_head || bytes.is_empty();
         if let Some(record) = &mut call.record {
             record.status = head.status.as_u16();
             record.bytes_out = if end { 0 } else { wide(bytes.len()) };
-            record.refused_by = Some("access".into());
+            record.refused_by = reason.map(|_| "access".into());
         }
         let request_complete = call.request.is_complete();
         self.calls.capture(id, |recorder, tap| {
+            let mut head = head.clone();
+            link::strip_response(&mut head.fields);
             recorder.response(tap, self.io.now(), &head, end);
             if !end {
                 recorder.data(tap, self.io.now(), Direction::Response, (&bytes, true));
@@ -226,7 +252,7 @@ impl<'a> Callers<'a> {
         if !request_complete {
             self.send(id, STOP_SENDING);
         }
-        self.finish(id, Some(reason));
+        self.finish(id, reason);
     }
 
     /// Resets a denied TCP call, which cannot have an error response.
@@ -273,12 +299,39 @@ impl<'a> Callers<'a> {
         if !call.is_resumable {
             rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
         }
+        match call.visitor.as_deref() {
+            Some(Visitor::Guest) => link::strip_response(&mut head.fields),
+            Some(Visitor::Preflight) => {
+                access::strip_preflight_response(&mut head.fields);
+                if !(interim || end) {
+                    self.send_headers(id, Word::Response { head, end: true });
+                    self.discard_body(id);
+                    return false;
+                }
+            }
+            Some(Visitor::User(_)) | None => {}
+        }
         call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
         if end && call.must_defer_end() {
             return self.defer_end(id, Word::Response { head, end });
         }
         self.send_headers(id, Word::Response { head, end });
         end && self.end_response(id)
+    }
+
+    /// Logs a call whose caller needs no more of the response, and detaches the call from its
+    /// tunnel. It then ends like a replay that has timed out, which releases the connection.
+    fn discard_body(&mut self, id: CallId) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let (record, tap, listener) = (call.record.take(), call.tap.take(), call.route.listener);
+        call.tunnel = None;
+        if let Some((recorder, tap)) = self.calls.recorder.as_mut().zip(tap) {
+            recorder.finish(*tap, self.io.now(), None);
+        }
+        self.log(record, listener, None);
+        self.calls.outcomes.answered += 1;
+        self.calls.replays.push_back(id);
+        self.io.timers.want(Timer::Replay(id), Some(self.io.now()));
     }
 
     /// Forwards a chunk of the response body. Returns `true` if that finishes the call.

@@ -9,6 +9,7 @@ mod deferred_end;
 mod diagnosis;
 mod heads;
 mod host_rewrite;
+pub(crate) mod link;
 mod prefix_rewrite;
 pub(super) mod replay;
 mod request;
@@ -20,6 +21,7 @@ pub(super) use request::Request;
 use super::backends::{Backend, BackendKey};
 use super::capture::exchange::{Start, copy_request};
 use super::capture::{Direction, Recorder, Tap};
+use super::gate::{Gate, Visitor};
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey};
 use super::options::Options;
@@ -33,6 +35,7 @@ use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::reason::Reason;
 use crate::time::Instant;
 use crate::varint::wide;
+use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -70,7 +73,7 @@ pub(super) struct Calls {
     pub(super) held: BTreeMap<BackendKey, VecDeque<CallId>>,
     /// Captures the calls for the inspector, if there is one.
     pub(super) recorder: Option<Box<Recorder>>,
-    /// The calls that the inspector has started, oldest first.
+    /// The calls without a tunnel, such as those that the inspector has started, oldest first.
     replays: VecDeque<CallId>,
     outcomes: Outcomes,
     log_requests: bool,
@@ -91,6 +94,8 @@ pub(super) struct Call {
     stream: StreamId,
     /// The client of a TCP call, if it is known.
     tcp_client: Option<IpAddr>,
+    /// How the call has passed the listener's gate, or that it is an exempt preflight.
+    visitor: Option<Box<Visitor>>,
     /// Whether the call carries a resumable connection, whose session counts the transferred bytes.
     pub(super) is_resumable: bool,
     /// The time after which a failure to connect to the service is final.
@@ -165,6 +170,19 @@ impl Calls {
         let (Some(rule), Some(_)) = (&listener.rule, listener.tcp) else { return Vec::new() };
         let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
         own.filter(|(_, call)| !rule.allows_client(call.tcp_client))
+            .map(|(id, _)| CallId(id))
+            .collect()
+    }
+
+    /// Returns the calls of a listener's clients that `gate` does not admit.
+    pub(super) fn barred_by(
+        &self,
+        key: ListenerKey,
+        gate: &Gate,
+        now: Option<Wall>,
+    ) -> Vec<CallId> {
+        let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
+        own.filter(|(_, call)| call.tunnel.is_some() && !gate.admits(call.visitor.as_deref(), now))
             .map(|(id, _)| CallId(id))
             .collect()
     }
@@ -257,14 +275,14 @@ impl Calls {
 
     /// Counts a call that has been removed, and ends its capture.
     fn conclude(&mut self, io: &mut Io, id: CallId, call: &mut Call, reason: Option<Reason>) {
-        if let Some(recorder) = &mut self.recorder {
-            if let Some(tap) = call.tap.take() {
-                recorder.finish(*tap, io.now(), reason);
-            }
-            if call.tunnel.is_none() {
-                self.replays.retain(|other| *other != id);
-                return io.timers.forget(Timer::Replay(id));
-            }
+        if let Some(recorder) = &mut self.recorder
+            && let Some(tap) = call.tap.take()
+        {
+            recorder.finish(*tap, io.now(), reason);
+        }
+        if call.tunnel.is_none() {
+            self.replays.retain(|other| *other != id);
+            return io.timers.forget(Timer::Replay(id));
         }
         match reason.filter(|_| call.response < Response::Ended) {
             Some(crate::resume::MOVED) if call.is_resumable => self.outcomes.answered += 1,
@@ -316,6 +334,7 @@ fn capture_start(
         origin: backend.origin(),
         public_url: backend.in_process.and_then(|_| listener.public_url.clone()),
         client,
+        user: None,
         http2,
         head: copy_request(head),
         replay: None,

@@ -38,6 +38,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
             tunnel: None,
             stream: StreamId(0),
             tcp_client: None,
+            visitor: None,
             is_resumable: false,
             retry_until: cx.io.now() + backend.retry_for,
             moved: 0,

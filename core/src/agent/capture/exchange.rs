@@ -23,6 +23,8 @@ pub struct Start {
     pub public_url: Option<String>,
     /// The client's address, as the entry node reports it.
     pub client: Option<IpAddr>,
+    /// The user who has logged in, as the entry node reports it.
+    pub user: Option<String>,
     /// Whether the request to the service uses HTTP/2.
     pub http2: bool,
     /// The request head, as the service receives it.
@@ -101,7 +103,8 @@ impl Start {
     pub fn memory(&self) -> usize {
         let names = [self.endpoint.as_str(), &self.service, self.head.method.as_str()];
         let url = self.origin.as_deref().or(self.public_url.as_deref());
-        let names = names.into_iter().chain(url).map(str::len).sum::<usize>();
+        let names = names.into_iter().chain(url).chain(self.user.as_deref());
+        let names = names.map(str::len).sum::<usize>();
         size_of::<Self>() + names + self.head.target().len() + memory_of(&self.head.fields)
     }
 }

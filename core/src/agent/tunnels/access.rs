@@ -1,9 +1,12 @@
 //! Combines a listener's own restrictions with the reports of its nodes (`spec/precedence.md`).
 
+use crate::agent::gate::{Gate, PrivateLink};
 use crate::agent::listeners::Listener;
 use crate::event::ListenerAccess;
 use crate::id::{Boot, ConnId};
 use crate::protection::{AccessReport, NODES_MAX, Protection, Restriction};
+use alloc::boxed::Box;
+use alloc::string::String;
 use alloc::vec::Vec;
 
 /// What the agent knows about who can reach one listener.
@@ -14,8 +17,16 @@ pub(super) struct AccessView {
     /// The nodes of closed tunnels, which gossip may still list.
     former: Vec<Boot>,
     reported: Option<ListenerAccess>,
+    link: Option<Box<Link>>,
     /// Whether a reload has replaced the listener, whose restrictions are then out of date.
     pub(super) superseded: bool,
+}
+
+/// A listener's private link, and the public URL with which it was last reported.
+#[derive(Debug)]
+struct Link {
+    link: PrivateLink,
+    reported: Option<String>,
 }
 
 #[derive(Debug)]
@@ -31,12 +42,22 @@ impl AccessView {
     pub(super) fn new(listener: &Listener) -> Self {
         let private = listener.tcp.filter(|tcp| tcp.private).map(|_| Restriction::Private);
         let own = listener.rule.iter().flat_map(|rule| rule.restrictions()).chain(private);
-        Self { own: own.collect(), ..Self::default() }
+        let gate = listener.gate.as_deref().map(|gate| match gate {
+            Gate::Link(_) => Restriction::Link,
+            Gate::Login(_) => Restriction::Login,
+        });
+        let link =
+            listener.link().map(|link| Box::new(Link { link: link.clone(), reported: None }));
+        Self { own: own.chain(gate).collect(), link, ..Self::default() }
     }
 
     /// Adopts the restrictions of a listener that has been updated in place.
     pub(super) fn update(&mut self, listener: &Listener) {
-        self.own = Self::new(listener).own;
+        let Self { own, link, .. } = Self::new(listener);
+        self.own = own;
+        if self.link.as_ref().map(|it| &it.link) != listener.link() {
+            self.link = link;
+        }
     }
 
     pub(super) fn open(&mut self, conn: ConnId, node: Option<Boot>, is_supported: bool) {
@@ -92,9 +113,24 @@ impl AccessView {
         (self.reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
     }
 
+    /// Returns the listener's private link and the URL to which it is relative, if either has
+    /// changed. The URL is empty if the server has sent none.
+    pub(super) fn poll_link(&mut self, urls: &[String]) -> Option<(String, PrivateLink)> {
+        let Link { link, reported } = &mut **self.link.as_mut().filter(|_| !self.superseded)?;
+        let url = urls.iter().find(|url| url.starts_with("http") && !url.contains('*'));
+        let url = url.map_or("", |url| url.trim_end_matches('/'));
+        (reported.as_deref() != Some(url))
+            .then(|| (reported.insert(url.into()).clone(), link.clone()))
+    }
+
+    /// Returns whether the listener can use only nodes that offer browser login.
+    pub(super) fn needs_login(&self) -> bool {
+        self.own.contains(&Restriction::Login)
+    }
+
     /// Returns the protection that the listener states in its handshakes.
     pub(super) fn protection(&self, password_wins: bool) -> Protection {
-        match (self.own.contains(&Restriction::Password), password_wins) {
+        match (self.own.iter().any(|it| it.is_credential()), password_wins) {
             (true, true) => Protection::Exclusive,
             (true, false) => Protection::Password,
             (false, true) => Protection::Yield,

@@ -24,8 +24,9 @@ use crate::head::Fields;
 use crate::history::Introduction;
 use crate::host::Wire;
 use crate::id::ConnId;
+use crate::login::wire;
 use crate::note::{Note, Why};
-use crate::protection::REPORTS;
+use crate::protection::{LOGIN_UNSUPPORTED, REPORTS};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::rpc;
@@ -189,6 +190,15 @@ impl Tunnels {
         self.groups.at_mut(listener).access.superseded = true;
     }
 
+    /// Reports that a listener's private link has expired.
+    pub(super) fn report_link_expiry(&self, io: &mut Io, listener: ListenerKey) {
+        let group = self.groups.at(listener);
+        if !group.access.superseded {
+            let (endpoint, (_, service)) = (group.endpoint.clone(), group.names());
+            io.events.push(Event::LinkExpired { endpoint, service });
+        }
+    }
+
     pub(super) fn start(&mut self, io: &mut Io, listener: ListenerKey) {
         self.on_timer(io, Slot { nth: 0, listener });
     }
@@ -293,11 +303,20 @@ impl Tunnels {
             let (endpoint, (_, service)) = (group.endpoint.clone(), group.names());
             io.events.push(Event::AccessChanged { endpoint, service, access });
         }
+        if !online.is_empty()
+            && let Some((url, link)) = group.access.poll_link(&group.urls)
+        {
+            let (endpoint, (_, service)) = (group.endpoint.clone(), group.names());
+            io.events.push(Event::LinkChanged { endpoint, service, url, link });
+        }
     }
 
     /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
     /// if the listener already has a tunnel to this node.
     fn on_accepted(&mut self, io: &mut Io, at: Slot, conn: ConnId, answer: &Fields) {
+        if self.group(at).access.needs_login() && !wire::is_announced(answer) {
+            return self.on_login_unsupported(io, at, conn);
+        }
         self.group_mut(at).unsupported_left = None;
         if let Registration {
             stage: Stage::Trying { slow_at: None, .. }, dialed: Some(to), ..
@@ -321,6 +340,19 @@ impl Tunnels {
             self.group_mut(at).access.open(conn, boot, answer.get(REPORTS).is_some());
         }
         self.uplinks.open(io, conn);
+    }
+
+    /// Closes a connection to a node that cannot log users in. In a cluster, the next attempt may
+    /// reach a node that can.
+    fn on_login_unsupported(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
+        let is_cluster = self.uplinks.get(conn).is_some_and(|uplink| uplink.boot.is_some());
+        self.uplinks.remove(io, conn);
+        let left = &mut self.group_mut(at).unsupported_left;
+        if left.is_some_and(|left| left == 0 || !is_cluster) {
+            return self.reject(io, at, conn, 501, LOGIN_UNSUPPORTED.into());
+        }
+        *left = left.map(|left| left - 1);
+        self.on_dial_failed(io, at, conn, Why::Reason(Reason::UpgradeRequired).into());
     }
 
     /// Handles an HTTP error response to a handshake in which the agent presented the token of
@@ -360,6 +392,11 @@ impl Tunnels {
                 Failure { retry_after: refusal.retry_after, ..Why::Status(status).into() };
             return self.on_dial_failed(io, at, conn, failure);
         }
+        self.reject(io, at, conn, status, code);
+    }
+
+    /// Ends a registration for good, and its listener unless another registration is active.
+    fn reject(&mut self, io: &mut Io, at: Slot, conn: ConnId, status: u16, code: String) {
         if self.get(at).conn() != Some(conn) {
             return;
         }

@@ -30,8 +30,8 @@ pub(super) struct Group {
     pub(super) endpoint: EndpointId,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
-    /// How many more nodes without TCP support the listener may reach before it is rejected. `None`
-    /// once a node has accepted it.
+    /// How many more nodes without TCP support, or without login, the listener may reach before it
+    /// is rejected. `None` once a node has accepted it.
     pub(super) unsupported_left: Option<u8>,
     /// The service's display name.
     service: String,
@@ -42,7 +42,7 @@ pub(super) struct Group {
     pub(super) access: AccessView,
     registrations: Vec<Registration>,
     /// The endpoint's public URLs as sent by a node.
-    urls: Vec<String>,
+    pub(super) urls: Vec<String>,
     /// Whether `urls` has changed since it was last reported.
     urls_changed: bool,
 }

@@ -107,6 +107,12 @@ impl Admission {
             (Ok(endpoint), Some(rule)) => self.by_http_rule(rule, endpoint, head, peer, known),
             (Ok(_), None) | (Err(_), _) => self.by_token(head, known),
         };
+        // The node's password must not reach the agent.
+        if rule.is_some_and(|rule| matches!(rule.access, Access::Basic(_)))
+            && endpoint.as_ref().is_ok_and(|id| self.snapshot.rules.allow_list(id).is_none())
+        {
+            head.fields.retain(|name, _| !name.eq_ignore_ascii_case(TOKEN_FIELD.as_bytes()));
+        }
         CheckedRequest { endpoint, credentials }
     }
 

@@ -29,9 +29,18 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     });
     // The node never sends trailers to an HTTP/1.0 client.
     let trailers = context.version != Version::HTTP_10 && rules::accepts_trailers(fields);
+    // Admission has removed the node's own password, so this one is for the agent.
+    let is_basic = |line: &Line| {
+        let scheme = fields.at(line.value).get(..6);
+        scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
+    };
+    let password = fields.line(rules::AUTHORIZATION).filter(is_basic);
     rules::strip(fields, context.upgrade, |name| {
         rules::is_pico(name) || rules::is_forwarding_header(name)
     });
+    if let Some(password) = password {
+        fields.add(password);
+    }
     if trailers {
         rules::accept_trailers(fields);
     }

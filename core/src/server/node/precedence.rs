@@ -290,6 +290,13 @@ impl Node {
             needs_certificate.then_some(Restriction::Certificate),
         ];
         let of_rule = rule.into_iter().flat_map(EndpointRule::restrictions);
+        // A rule with login has the form of a password without users.
+        let has_login = self.snapshot.rules.allow_list(&id).is_some();
+        let of_rule = of_rule.map(|it| match (it == Restriction::Password && has_login, is_tcp) {
+            (true, true) => Restriction::Token,
+            (true, false) => Restriction::Login,
+            (false, _) => it,
+        });
         of_port.into_iter().flatten().chain(of_rule).collect()
     }
 }

@@ -196,6 +196,6 @@ fn settings_of_another_command_are_reported(on: &'static Runtime) {
         let run = Run::of(machine.command("config show agent").env(variable, "true"), "");
         assert!(run.code == Some(0) && run.err.contains(meant), "{run:?}");
     }
-    machine.run("http 1 --private").refused("--basic-auth");
+    machine.run("tcp 1 --allow user:1").refused("--private");
     machine.run("tcp 1 --basic-auth a:b").refused("--private");
 }

@@ -23,6 +23,8 @@ fn describe(access: &ListenerAccess) -> String {
         (has(Restriction::Private), "with your token (private)"),
         (has(Restriction::Token) && !has(Restriction::Private), "with a token"),
         (has(Restriction::Password), "with a password"),
+        (has(Restriction::Login), "with the login of an allowed account"),
+        (has(Restriction::Link), "with the private link"),
         (has(Restriction::Certificate), "with a client certificate"),
         (has(Restriction::Networks), "from the allowed networks"),
     ];

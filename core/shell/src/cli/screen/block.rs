@@ -13,7 +13,7 @@ use crate::log::units::size;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
 use pico_core::Reason;
-use pico_core::event::ListenerAccess;
+use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::note::{Note, Request};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -54,12 +54,20 @@ struct Row {
     /// The listener's public URLs, as reported by its node.
     urls: Vec<String>,
     access: Option<ListenerAccess>,
+    /// The lines that describe the private link, if they fit.
+    link: Vec<String>,
     status: Status,
 }
 
 impl Row {
     const fn connecting(listed: Listed) -> Self {
-        Self { listed, urls: Vec::new(), access: None, status: Status::Connecting }
+        Self {
+            listed,
+            urls: Vec::new(),
+            access: None,
+            link: Vec::new(),
+            status: Status::Connecting,
+        }
     }
 }
 
@@ -126,9 +134,26 @@ impl Block {
         let Listed { endpoint, service } = listed;
         let lines = access::lines(&(self.shared.name(endpoint, service) + ": "), &access);
         if let Some(row) = self.row(endpoint, service) {
+            row.link.retain(|_| access.restrictions.contains(&Restriction::Link));
             row.access = Some(access);
         }
         if self.rows.len() > 1 { lines } else { Vec::new() }
+    }
+
+    /// Records the lines about a listener's private link. Returns them instead if the block has no
+    /// space for them, because a link that is truncated or wrapped cannot be copied.
+    pub(super) fn set_link(
+        &mut self,
+        listed: &Listed,
+        mut lines: Vec<String>,
+        viewport: Viewport,
+    ) -> Vec<String> {
+        let fits = |line: &String| measure_text_width(line) + 2 <= viewport.width;
+        let is_shown = self.rows.len() == 1 && lines.iter().all(fits);
+        if let Some(row) = self.row(&listed.endpoint, &listed.service) {
+            row.link = if is_shown { std::mem::take(&mut lines) } else { Vec::new() };
+        }
+        lines
     }
 
     /// Updates the status block for an agent event. Returns the line to print above the block, if
@@ -247,6 +272,7 @@ impl Block {
             wrap_line(&format!("Status     {}", status(&row.status, now, viewport)), viewport);
         let access = row.access.iter().flat_map(|access| access::lines("", access));
         status_lines.extend(access.flat_map(|line| wrap_line(&line, viewport)));
+        status_lines.extend(row.link.iter().cloned());
         if !row.urls.is_empty() {
             let endpoint = format!("Endpoint   {endpoint}");
             let public = plain::public(&row.urls, service);
@@ -297,7 +323,8 @@ impl Block {
         let pad = " ".repeat(room.saturating_sub(measure_text_width(&path)));
         let line =
             format!("{of}{method:<6} {path}{pad}  {status}  {:>6} ms   {end}", millis(*took));
-        line.trim_end().to_owned()
+        let user = escape(request.subject.as_deref().unwrap_or_default());
+        format!("{line}  {user}").trim_end().to_owned()
     }
 
     /// Returns the nodes that a listener is connected to, or `None` if it is not online.

@@ -52,6 +52,17 @@ pub(super) fn hint(endpoint: &str, service: &str, code: &str, hint: &str) -> Str
     stamped(of_listener("hint", endpoint, service, json!({ "code": code, "hint": hint })))
 }
 
+/// Formats the `link` event, which announces a private link that `expires` at this Unix time.
+pub(super) fn link(endpoint: &str, service: &str, url: &str, expires: u64) -> String {
+    let fields = json!({ "url": url, "expires_ms": expires.saturating_mul(1000) });
+    stamped(of_listener("link", endpoint, service, fields))
+}
+
+/// Formats the `link_expired` event.
+pub(super) fn link_expired(endpoint: &str, service: &str) -> String {
+    stamped(of_listener("link_expired", endpoint, service, json!({})))
+}
+
 /// Formats the `paused` or `resumed` event.
 pub(super) fn paused(paused: bool) -> String {
     stamped(json!({ "event": if paused { "paused" } else { "resumed" } }))
@@ -129,7 +140,7 @@ pub(super) fn request(request: &Request) -> Value {
             "took_us": took_us,
         });
     }
-    json!({
+    let mut event = json!({
         "event": "request",
         "request_id": id,
         "endpoint": endpoint,
@@ -142,7 +153,11 @@ pub(super) fn request(request: &Request) -> Value {
         "bytes_in": bytes_in,
         "bytes_out": bytes_out,
         "took_us": took_us,
-    })
+    });
+    if let Some(user) = &request.subject {
+        event["user"] = user.as_str().into();
+    }
+    event
 }
 
 /// Adds the current time to an event and serializes it.

@@ -28,6 +28,8 @@ pub(super) enum Event {
     Note(Box<Note>),
     /// Who can reach a listener.
     Access(Listed, ListenerAccess),
+    /// The lines that describe a listener's private link.
+    Link(Listed, Vec<String>),
     /// The agent was paused (`true`) or resumed (`false`).
     Paused(bool),
     /// A line to keep in the status block, below the listeners.
@@ -154,6 +156,12 @@ impl Painter {
             }
             Event::Access(listed, access) => {
                 for line in self.block.set_access(&listed, access) {
+                    self.scroll(format!("  {}   {line}", Clock::time_of_day()), lines);
+                }
+            }
+            Event::Link(listed, link) => {
+                let viewport = self.viewport();
+                for line in self.block.set_link(&listed, link, viewport) {
                     self.scroll(format!("  {}   {line}", Clock::time_of_day()), lines);
                 }
             }

@@ -5,6 +5,7 @@ mod access;
 mod block;
 mod json;
 mod keys;
+mod link;
 mod live;
 mod outages;
 mod plain;

@@ -103,6 +103,9 @@ pub(super) fn request(mut line: String, request: &Request, many: bool) -> String
     if *http2 {
         line += "  HTTP/2";
     }
+    if let Some(user) = &request.subject {
+        line.extend(["  user ", user]);
+    }
     line
 }
 

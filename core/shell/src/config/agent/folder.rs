@@ -127,13 +127,11 @@ impl Agent {
         folder.site.spa = spa;
         let mut access = self.access.clone();
         errors.take(access.apply_listener(item));
-        let rule = access.rule(&id, &mut self.users);
-        let rule =
-            errors.take(rule.map_err(|why| format!("{}: access.{why}", item.location(item.at))))?;
+        let guarded = self.guard_http(&access, &id);
+        errors.take(guarded.map_err(|why| format!("{}: access.{why}", item.location(item.at))))?;
         let listener = errors.take(Self::in_process_listener(id.as_str()).map_err(|why| why.0))?;
         let service = Service { host: folder.name.clone(), port: 0 };
         self.folders.insert(self.settings.listeners.len(), folder);
-        self.settings.service_rules.push(rule);
         errors.take(
             self.serve(listener.clone(), None, HttpVersion::Http1).map_err(|why| why.concat()),
         );

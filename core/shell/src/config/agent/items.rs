@@ -50,9 +50,8 @@ impl Agent {
             errors.take(access.apply_listener(item));
             errors.take(check_duplicate(item, &listener));
             errors.take(self.add_health_check(item, false));
-            match access.rule(&listener.endpoint, &mut self.users) {
-                Ok(rule) => self.settings.service_rules.push(rule),
-                Err(why) => errors.add(format!("{}: access.{why}", item.location(item.at))),
+            if let Err(why) = self.guard_http(&access, &listener.endpoint) {
+                errors.add(format!("{}: access.{why}", item.location(item.at)));
             }
             if let Err(wrong) = self.serve(listener, tls, http_version) {
                 for why in wrong {
@@ -95,8 +94,8 @@ fn item_listener(
                 item.parse(entry, errors, |text| forwarding.set_retry_for(text));
             }
             "host-header" => host_header = Some(entry),
-            "endpoint" | "addr" | "access.methods" | "access.paths" | "access.networks"
-            | "access.users-file" | "access.private" => {}
+            "endpoint" | "addr" => {}
+            name if name.starts_with("access.") && KEYS.is_listener_key(name) => {}
             "proxy-protocol" => errors.add(item.error(entry, tcp::ONLY_TCP)),
             "protocol" => {
                 http_version =

@@ -61,6 +61,9 @@ pub(crate) static KEYS: Keys<Agent> = Keys {
         "access.networks",
         "access.users-file",
         "access.private",
+        "access.link-lifetime",
+        "access.allow",
+        "access.cors-preflight",
         "tls.root-cas",
         "tls.cert",
         "tls.key",
@@ -247,8 +250,31 @@ const ACCESS: &[Key<Agent>] = &[
         name: "service.access.private",
         value: "true|false!",
         default: "false",
-        help: "Allow only TCP clients that present a token of the same user as the agent's token",
+        help: "Allow only HTTP clients that have opened the link that the agent prints, and only \
+               TCP clients that present a token of the same user as the agent's token",
         set: |a, text| a.access.set("private", text),
+    },
+    Key {
+        name: "service.access.link-lifetime",
+        value: "DURATION",
+        default: "24h",
+        help: "Time after which the link of a private HTTP listener expires",
+        set: |a, text| a.access.set("link-lifetime", text),
+    },
+    Key {
+        name: "service.access.allow",
+        value: "ACCOUNT...!",
+        default: "",
+        help: "Require a browser login as one of these accounts, such as ann@example.com, \
+               *@example.com or group:support. The server must have a login provider",
+        set: |a, text| a.access.set("allow", text),
+    },
+    Key {
+        name: "service.access.cors-preflight",
+        value: "true|false",
+        default: "false",
+        help: "Pass CORS preflight requests to the service without a password, login or link",
+        set: |a, text| a.access.set("cors-preflight", text),
     },
 ];
 

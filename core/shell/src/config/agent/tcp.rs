@@ -134,8 +134,8 @@ impl Agent {
         if let Some(key) = access.http_key() {
             return Err(format!("access.{key}: cannot be enforced on a TCP listener"));
         }
-        let (mut options, mut access) = (TcpOptions::default(), access.clone());
-        options.private = std::mem::take(&mut access.private);
+        let mut options = TcpOptions::default();
+        options.private = access.private;
         let rule = access.rule(&listener.endpoint, &mut self.users)?;
         options.proxy_protocol = proxy_protocol;
         options.half_open = crate::sys::half_open::IS_SUPPORTED;
@@ -189,6 +189,8 @@ pub(super) const HTTP_KEYS: &[&str] = &[
     "service.forwarded-host",
     "service.timeout.body",
     "service.keep-alive",
+    "service.access.link-lifetime",
+    "service.access.cors-preflight",
     "access-log.query",
 ];
 

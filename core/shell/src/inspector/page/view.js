@@ -85,12 +85,13 @@ export function detailView(request, view) {
   return [header, tabs, el("div", { id: "panel" }, panel(request, view))];
 }
 
-function facts({ id, time_ms, client, endpoint, service, http, replay_of, grpc_status }) {
+function facts({ id, time_ms, client, user, endpoint, service, http, replay_of, grpc_status }) {
   const fact = (name, value) => value && el("div", {}, el("dt", {}, name), el("dd", {}, value));
   return el("dl", { className: "facts" },
     fact(`Request #${id}`, timeOfDay(time_ms)),
     fact("Replay of", replay_of && el("a", { href: `#${replay_of}` }, `#${replay_of}`)),
     fact("Client", client),
+    fact("User", user),
     fact("Endpoint", endpoint),
     fact(http === 2 ? "Service (HTTP/2)" : "Service", service),
     fact("gRPC status", grpc_status !== null && `${grpc_status} ${GRPC_CODES[grpc_status] ?? ""}`));

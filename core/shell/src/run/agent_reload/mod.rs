@@ -9,7 +9,7 @@ use super::folders::Folders;
 use super::token_file;
 use super::users_file::UsersFiles;
 use super::watch::Watcher;
-use crate::config::{AGENT_KEYS, Agent, Refusal, Setting, Warning};
+use crate::config::{AGENT_KEYS, Agent, Gates, Refusal, Setting, Warning};
 use crate::driver::mail::Post;
 use crate::log;
 use crate::transport::wire::Wires;
@@ -56,6 +56,7 @@ struct Reloader {
     table: Table,
     profiles: Profiles,
     folders: Folders,
+    gates: Gates,
     exposed: Arc<Exposed>,
     users: UsersFiles,
     token: TokenSource,
@@ -87,6 +88,7 @@ pub(super) fn watch(
         post,
         profiles,
         folders,
+        gates: agent.gates.clone(),
         exposed,
     };
     Watcher::spawn(Duration::ZERO, move || {
@@ -100,6 +102,7 @@ impl Reloader {
     /// Loads the configuration and applies it. Applies nothing if it is invalid.
     fn reload(&mut self) -> Result<(), String> {
         let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
+        agent.gates.keep_links(&self.gates);
         let mut fixed = changed_fixed_keys(&self.reload.settings, &settings);
         self.folders.reload(&mut agent, &self.post).map_err(|why| why.to_string())?;
         let entries = entries(&agent, &mut self.profiles);
@@ -117,6 +120,7 @@ impl Reloader {
                 self.post.send_to_workers(Message::Token(Token(token)));
             }
         }
+        self.gates.clone_from(&agent.gates);
         self.users.track_only(&agent.users);
         let differences = self.table.update(entries);
         let changes: Vec<_> =

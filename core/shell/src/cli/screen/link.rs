@@ -1,0 +1,42 @@
+//! Shows the private link of a listener.
+
+use super::live::Event;
+use super::{Listed, Screen, json, print, stamped};
+use crate::log::escape;
+use crate::sys::clock::Clock;
+use pico_core::event::PrivateLink;
+
+impl Screen {
+    /// Shows a listener's link, which is relative to `url`.
+    pub(crate) fn link(&self, endpoint: &str, service: &str, url: &str, link: &PrivateLink) {
+        let (address, expires) = (url.to_owned() + &link.target(), link.expires().as_unix());
+        let time = Clock::local(expires).unwrap_or_else(|| "never".into());
+        let place =
+            if url.is_empty() { format!(" on the host of {endpoint}") } else { String::new() };
+        let lines =
+            [format!("Link       {}{place}", escape(&address)), format!("Expires    {time}")];
+        match self {
+            Self::Live(live) => {
+                let listed = Listed { endpoint: endpoint.into(), service: service.into() };
+                live.send(Event::Link(listed, lines.into()));
+            }
+            Self::Plain(..) => print(lines.iter().map(|line| stamped(line))),
+            Self::Json => print(std::iter::once(json::link(endpoint, service, &address, expires))),
+            Self::Nothing => {}
+        }
+    }
+
+    /// Shows that a listener's link has expired.
+    pub(crate) fn link_expired(&self, endpoint: &str, service: &str) {
+        let line = format!("Link       {endpoint}: expired; restart the agent for a new link");
+        match self {
+            Self::Live(live) => {
+                let listed = Listed { endpoint: endpoint.into(), service: service.into() };
+                live.send(Event::Link(listed, vec![line]));
+            }
+            Self::Plain(..) => print(std::iter::once(stamped(&line))),
+            Self::Json => print(std::iter::once(json::link_expired(endpoint, service))),
+            Self::Nothing => {}
+        }
+    }
+}

@@ -1,0 +1,209 @@
+//! Checks requests against a listener's private link (`spec/private-links.md`).
+
+use super::access::Denial;
+use crate::agent::gate::PrivateLink;
+use crate::call::text;
+use crate::head::{Fields, RequestHead};
+use crate::http1::rules;
+use crate::reason::Reason;
+use crate::server::answer;
+use crate::server::error_page::{ErrorPage, is_navigation};
+use crate::wall::Wall;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::vec::Vec;
+use http::Method;
+
+/// What a request has presented, in place of the secrets themselves.
+#[derive(Clone, Copy, Debug)]
+pub enum Presented {
+    /// The request is for the link's path, with the right key or without it.
+    Key(bool),
+    /// The request is for the service, with the right cookie or without it.
+    Cookie(bool),
+}
+
+/// Compares a request's secrets with the link, and removes them from the request. This must precede
+/// everything that logs, captures or forwards the request.
+pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> Presented {
+    let name = if is_https(&head.fields) { SECURE_COOKIE } else { COOKIE };
+    let pairs = head.fields.all("cookie").flat_map(|list| list.split(|byte| *byte == b';'));
+    // A sibling host can add a cookie with the plain name, which must not lock the client out.
+    let has_cookie =
+        pairs.map(split_pair).any(|(key, value)| key == name.as_bytes() && link.has_cookie(value));
+    head.fields.rewrite(|name, list| rules::is(name, b"cookie").then(|| other_cookies(list))?);
+    // An error page at the link's address can load resources, or have links.
+    let is_link = |url: &[u8]| memchr::memmem::find(url, PrivateLink::PATH.as_bytes()).is_some();
+    head.fields.retain(|name, value| {
+        !(rules::is(name, b"cookie") && value.is_empty()
+            || rules::is(name, b"referer") && is_link(value))
+    });
+    // This also matches a link that was damaged when it was copied, and still contains the key.
+    let rest = head.target().strip_prefix(PrivateLink::PATH.as_bytes());
+    let Some(rest) = rest.filter(|rest| !rest.first().is_some_and(u8::is_ascii_alphanumeric))
+    else {
+        return Presented::Cookie(has_cookie);
+    };
+    let mut parameters = rest.strip_prefix(b"?").unwrap_or_default().split(|byte| *byte == b'&');
+    let key = parameters.find_map(|parameter| parameter.strip_prefix(b"key="));
+    let has_key = key.is_some_and(|key| link.has_key(key));
+    head.set_target(PrivateLink::PATH.as_bytes());
+    Presented::Key(has_key)
+}
+
+/// Answers a request for the link's path.
+pub(super) fn open(
+    link: &PrivateLink,
+    has_key: bool,
+    fields: &Fields,
+    now: Option<Wall>,
+) -> Denial {
+    match link.seconds_left(now) {
+        _ if !has_key => refusal(fields, INVALID),
+        Some(left) => redirect(link, fields, left),
+        None => refusal(fields, EXPIRED),
+    }
+}
+
+/// Checks a request for the service.
+pub(super) fn check(
+    link: &PrivateLink,
+    has_cookie: bool,
+    head: &RequestHead,
+    now: Option<Wall>,
+    cors_preflight: bool,
+) -> Result<(), Denial> {
+    let problem = match link.seconds_left(now) {
+        _ if !has_cookie => PRIVATE,
+        None => EXPIRED,
+        Some(_) if is_forged(head, cors_preflight) => CROSS_ORIGIN,
+        Some(_) => return Ok(()),
+    };
+    Err(refusal(&head.fields, problem))
+}
+
+/// Removes the headers with which a service would replace or delete the link's cookie.
+pub fn strip_response(fields: &mut Fields) {
+    fields.retain(|name, value| {
+        let pair = value.split(|byte| *byte == b';').next().unwrap_or_default();
+        // Browsers send a cookie without a name as its bare value, such as `pico-link=1`.
+        let pair = pair.trim_ascii().strip_prefix(b"=").unwrap_or(pair);
+        !(rules::is(name, b"set-cookie") && is_own(pair))
+    });
+}
+
+/// Returns a `Cookie` value without the link's cookies, or `None` if it has none.
+fn other_cookies(list: &[u8]) -> Option<Vec<u8>> {
+    let pairs = list.split(|byte| *byte == b';');
+    pairs.clone().any(is_own).then(|| {
+        let others: Vec<_> = pairs.filter(|pair| !is_own(pair)).collect();
+        others.join(&b';').trim_ascii().to_vec()
+    })
+}
+
+fn is_own(pair: &[u8]) -> bool {
+    let (name, _) = split_pair(pair);
+    [COOKIE, SECURE_COOKIE].iter().any(|own| name.eq_ignore_ascii_case(own.as_bytes()))
+}
+
+fn split_pair(pair: &[u8]) -> (&[u8], &[u8]) {
+    let mut parts = pair.splitn(2, |byte| *byte == b'=').map(<[u8]>::trim_ascii);
+    (parts.next().unwrap_or_default(), parts.next().unwrap_or_default())
+}
+
+fn is_https(fields: &Fields) -> bool {
+    fields.get("x-forwarded-proto").is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"))
+}
+
+/// Returns whether a page of another origin has opened a WebSocket or sent an unsafe request.
+/// `SameSite` does not prevent that, because all endpoints under one domain are the same site.
+fn is_forged(head: &RequestHead, cors_preflight: bool) -> bool {
+    let fields = &head.fields;
+    let is_json = |kind: &[u8]| kind.starts_with(b"application/json");
+    // Browsers send these requests only after the service has approved a preflight.
+    let needs_preflight =
+        head.method != Method::POST || fields.only("content-type").is_some_and(is_json);
+    let is_harmless = head.method.is_safe() || cors_preflight && needs_preflight;
+    (fields.get("upgrade").is_some() || !is_harmless) && !is_same_origin(fields)
+}
+
+/// Returns whether a request comes from the endpoint's own pages, or not from a browser.
+fn is_same_origin(fields: &Fields) -> bool {
+    if let Some(site) = fields.get("sec-fetch-site") {
+        return site == b"same-origin" || site == b"none";
+    }
+    let host = fields.get("x-forwarded-host").or_else(|| fields.get("host")).unwrap_or_default();
+    fields.all("origin").all(|origin| {
+        // A proxy that the node does not trust can have terminated TLS.
+        let plain = origin.strip_prefix(b"http://").filter(|_| !is_https(fields));
+        origin.strip_prefix(b"https://").or(plain).is_some_and(|it| it.eq_ignore_ascii_case(host))
+    })
+}
+
+/// Sets the cookie, and removes the key from the browser's address bar.
+fn redirect(link: &PrivateLink, request: &Fields, seconds: u64) -> Denial {
+    let (name, secure) = if is_https(request) { (SECURE_COOKIE, "; Secure") } else { (COOKIE, "") };
+    let value = link.cookie();
+    let cookie =
+        format!("{name}={value}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Lax{secure}");
+    let mut reply = answer::plain(303, "");
+    reply.0.fields.push(b"location", b"/");
+    reply.0.fields.push(b"set-cookie", cookie.as_bytes());
+    finish(reply, None)
+}
+
+/// Creates a 403 response. The agent renders the page itself and omits `x-pico-error`, because a
+/// node would replace the response with a page about tokens.
+fn refusal(request: &Fields, Problem { title, page, error }: Problem) -> Denial {
+    let id = request.get("x-request-id").map(text).unwrap_or_default();
+    let reply = if is_navigation(request) {
+        let codes = Reason::Forbidden.told();
+        let html = ErrorPage::default().render([&codes.status, &codes.code, &title, &page, &id]);
+        let mut reply = answer::plain(codes.status, &html);
+        reply.0.fields.set(b"content-type", b"text/html; charset=utf-8");
+        reply
+    } else {
+        answer::error_with_message(Reason::Forbidden, &error, &id)
+    };
+    finish(reply, Some(Reason::Forbidden))
+}
+
+fn finish(mut reply: answer::Reply, reason: Option<Reason>) -> Denial {
+    reply.0.fields.push(b"cache-control", b"no-store");
+    reply.0.fields.push(b"referrer-policy", b"no-referrer");
+    Denial::Reply(Box::new(reply), reason)
+}
+
+/// Why a request is refused: the title and text of a page, and the message for programs.
+#[derive(Clone, Copy)]
+struct Problem {
+    title: &'static str,
+    page: &'static str,
+    error: &'static str,
+}
+
+const PRIVATE: Problem = Problem {
+    title: "This site is private",
+    page: "Open the link that its owner sent you, or ask for a new link. Your browser must accept \
+           cookies from this site.",
+    error: "this endpoint is private; open its link, and send the cookie that the link sets",
+};
+const INVALID: Problem = Problem {
+    title: "This link is not valid",
+    page: "The link is incomplete or has been replaced. Ask the site's owner for a new link.",
+    error: "the link is incomplete or has been replaced; ask for a new link",
+};
+const EXPIRED: Problem = Problem {
+    title: "This link has expired",
+    page: "Ask the site's owner for a new link.",
+    error: "the link has expired; ask for a new link",
+};
+const CROSS_ORIGIN: Problem = Problem {
+    title: "Access denied",
+    page: "This site is private, and does not accept forms from other sites.",
+    error: "this endpoint is private, and does not accept this request from another origin",
+};
+
+/// The prefix keeps other hosts and plain HTTP responses from setting the cookie.
+const SECURE_COOKIE: &str = "__Host-pico-link";
+const COOKIE: &str = "pico-link";
