@@ -1703,3 +1703,15 @@
   find: self.logins.holders.insert(conn);
   replace: self.logins.holders.remove(&conn);
   killed-by: { tests: [server::login] }
+
+# Private links and allow lists on the agent
+- name: link-cookie-works-from-a-sibling-host
+  file: core/src/agent/calls/link.rs
+  find: "&& !is_same_origin(fields)"
+  replace: "&& !is_same_origin(fields) && false"
+  killed-by: { tests: [agent::gates] }
+- name: removed-user-keeps-open-websockets
+  file: core/src/agent/gate.rs
+  find: "=> allow.allows(user),"
+  replace: "=> allow.allows(user) || true,"
+  killed-by: { tests: [agent::gates] }

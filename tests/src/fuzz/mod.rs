@@ -19,6 +19,7 @@ mod http2_frames;
 mod http2_server;
 mod inspector;
 mod invite;
+mod link;
 mod login;
 mod management;
 mod prefaces;
@@ -114,9 +115,10 @@ pub fn dns(data: &[u8]) {
     dns::query(data);
 }
 
-/// Fuzzes the selection of a request's endpoint with arbitrary headers.
+/// Fuzzes the selection of a request's endpoint, and the check of its private link.
 pub fn endpoint(data: &[u8]) {
     endpoint::name(data);
+    link::request(data);
 }
 
 /// Fuzzes the gossip state machine of one node.

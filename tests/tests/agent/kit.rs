@@ -260,6 +260,11 @@ struct Fin {
 
 impl Node {
     pub fn accept(rig: &mut Rig, conn: ConnId, boot: u64) -> Self {
+        Self::accept_with(rig, conn, boot, &[])
+    }
+
+    /// Like `accept`, but adds headers to the response.
+    pub fn accept_with(rig: &mut Rig, conn: ConnId, boot: u64, more: &[(&str, &str)]) -> Self {
         let limits = Arc::new(Limits::default());
         let mut http = http1::server::Machine::new(rig.now, Arc::clone(&limits));
         let asked = rig.out.remove(&conn).expect("a handshake");
@@ -277,6 +282,9 @@ impl Node {
                 || shortcut.ends_with(format!("{boot:016x} splice").as_bytes()))
         {
             head.fields.push(b"x-pico-shortcut", shortcut);
+        }
+        for (name, value) in more {
+            head.fields.push(name.as_bytes(), value.as_bytes());
         }
         if boot != 0 {
             head.fields.push(b"x-pico-node", format!("{boot:016x}").as_bytes());

@@ -13,6 +13,7 @@ mod few_workers;
 mod flapping;
 mod forward;
 mod forwarded_host;
+mod gates;
 mod health;
 mod held_requests;
 mod http2_services;

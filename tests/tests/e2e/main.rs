@@ -7,6 +7,7 @@ mod admin;
 mod agent_access;
 mod agent_admin;
 mod agent_controls;
+mod agent_gates;
 mod agent_watch;
 mod backpressure;
 mod cluster;
