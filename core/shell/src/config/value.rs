@@ -101,8 +101,9 @@ pub(crate) fn size(text: &str) -> Result<usize, String> {
         "g" | "gi" | "gib" => 1 << 30,
         _ => return Err(wrong()),
     };
-    let bytes = scale(number, unit).and_then(|bytes| usize::try_from(bytes).ok());
-    bytes.filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)
+    let bytes = scale(number, unit).filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)?;
+    usize::try_from(bytes)
+        .map_err(|_| format!("expected less than 4GiB on a 32-bit system, not {text:?}"))
 }
 
 /// Parses a boolean: `true`, `yes`, `on` or `1`, and their opposites, in any case.
@@ -265,7 +266,7 @@ const WORKERS_MAX: usize = 1024;
 
 /// Maximum length of a node or cluster name in bytes (`spec/gossip.md`).
 const NAME_MAX: usize = 64;
-const GIB_64: usize = 64 << 30;
+const GIB_64: u64 = 64 << 30;
 
 #[cfg(test)]
 mod tests {

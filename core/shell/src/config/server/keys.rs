@@ -377,7 +377,8 @@ const UPSTREAM: &[Key<Server>] = &[
         help: "Maximum bytes in flight for all requests on a tunnel. Must be at least 128KiB \
                times upstream.limit.streams",
         set: |s, text| {
-            size_within(text, 1 << 17, 1 << 36).map(|found| s.limits.tunnel_bytes = found)
+            size_within(text, 1 << 17, 2_usize.saturating_pow(36))
+                .map(|found| s.limits.tunnel_bytes = found)
         },
     },
 ];
@@ -412,7 +413,7 @@ const REBALANCE: &[Key<Server>] = &[
         default: "50",
         help: "Do not rebalance while this node has this many tunnels or fewer",
         set: |s, text| {
-            let least = count(text, 1 << 32)?;
+            let least = count(text, 2_usize.saturating_pow(32))?;
             s.node.rebalance.least = u64::try_from(least).unwrap_or(u64::MAX);
             Ok(())
         },
