@@ -106,6 +106,17 @@ pub mod internal {
         pub use crate::inspector::server::{Client, Options, Server};
     }
 
+    /// The parts of the support for Windows and macOS that work on every system.
+    pub mod platforms {
+        #[cfg(feature = "cli")]
+        pub use crate::inspector::powershell::{CurlOption, powershell_command};
+        pub use crate::parse::file_name::is_windows_device;
+        pub use crate::sys::shell::Shell;
+        #[cfg(unix)]
+        pub use crate::sys::signal_probe::is_signal_ignored;
+        pub use crate::transport::system_proxy::SystemProxy;
+    }
+
     /// The order of reads and writes in an event loop turn.
     pub mod scheduler {
         pub use crate::driver::ready::Token;

@@ -145,6 +145,6 @@ fn curl_target(agent: &Agent) -> Option<String> {
     Some(match (agent.settings.wire, agent.root_cas()) {
         (Wire::Plain | Wire::Cluster, _) => format!("http://{place}/"),
         (Wire::Profile(_), None) => format!("https://{place}/"),
-        (Wire::Profile(_), Some(file)) => format!("--cacert '{}' https://{place}/", file.display()),
+        (Wire::Profile(_), Some(file)) => format!("--cacert {} https://{place}/", quoted(file)),
     })
 }

@@ -221,8 +221,9 @@ fn is_part_of_invite(name: &str) -> bool {
 fn token_file(argument: &str) -> Option<&Path> {
     let path = Path::new(if argument == "-" { "/dev/stdin" } else { argument });
     let extension = path.extension().and_then(|it| it.to_str()).unwrap_or_default();
-    let is_file = path.exists()
-        || ["./", "../", "~/"].iter().any(|start| argument.starts_with(start))
+    let is_file = argument == "-"
+        || path.exists()
+        || ["./", "../", "~/", ".\\", "..\\"].iter().any(|start| argument.starts_with(start))
         || ["token", "jwt", "txt"].contains(&extension)
         || path.parent().is_some_and(|parent| parent.file_name().is_some() && parent.is_dir());
     is_file.then_some(path)

@@ -4,9 +4,10 @@ use super::ConfigErrors;
 use super::empty::CONFIG;
 use super::key::Keys;
 use super::layers::{Assignment, Layers};
-use crate::parse::{invite, secret};
+use crate::parse::{file_name, invite, secret};
+use crate::sys::private;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, DirBuilder, File};
+use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::{env, process};
@@ -98,10 +99,7 @@ impl Profiles {
         root_cas: Option<&str>,
     ) -> Result<PathBuf, String> {
         let (file, ca_file) = (self.file(name, JSON)?, self.file(name, PEM)?);
-        let mut builder = DirBuilder::new();
-        #[cfg(unix)]
-        std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
-        let created = builder.recursive(true).create(&self.directory);
+        let created = private::create_directory(&self.directory);
         created.map_err(|why| format!("cannot create {}: {why}", self.directory.display()))?;
         let ca_name = root_cas.and(ca_file.file_name()).map(PathBuf::from);
         let profile = Profile { root_cas: ca_name, ..profile.clone() };
@@ -311,6 +309,11 @@ fn check_fallback(prefix: &str, fallback: &str, layers: &mut Layers) -> Result<(
 /// Checks that a profile's name is a safe file name. The error omits the name, which may be an
 /// invite that was given by mistake.
 fn check_name(name: &str) -> Result<(), String> {
+    if cfg!(windows) && file_name::is_windows_device(name) {
+        return Err("Windows reserves this profile name for a device; choose another with \
+                    --profile"
+            .into());
+    }
     let is_valid = name.starts_with(|c: char| c.is_ascii_alphanumeric())
         && name.len() <= NAME_MAX
         && name.chars().all(|c| c.is_ascii_alphanumeric() || ".-_@".contains(c));
@@ -321,10 +324,7 @@ fn check_name(name: &str) -> Result<(), String> {
 
 /// Creates a file that must not exist yet, and that only its owner can read.
 pub(crate) fn create_private(file: &Path) -> io::Result<File> {
-    let mut options = File::options();
-    #[cfg(unix)]
-    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
-    options.write(true).create_new(true).open(file)
+    private::create(file)
 }
 
 /// Replaces a file atomically with one that only its owner can read.

@@ -372,8 +372,13 @@ pub(crate) fn fault(error: &io::Error) -> Fault {
 
 /// Returns whether the error means that the process or the OS is out of file descriptors or memory.
 fn exhausted(error: &io::Error) -> bool {
-    // The Linux and BSD values of ENOMEM, ENFILE, EMFILE and ENOBUFS.
-    let known = [12, 23, 24, 55, 105];
+    let known: &[i32] = if cfg!(windows) {
+        // ERROR_TOO_MANY_OPEN_FILES, ERROR_NO_SYSTEM_RESOURCES, WSAEMFILE and WSAENOBUFS.
+        &[4, 1450, 10024, 10055]
+    } else {
+        // The Linux and BSD values of ENOMEM, ENFILE, EMFILE and ENOBUFS.
+        &[12, 23, 24, 55, 105]
+    };
     error.kind() == ErrorKind::OutOfMemory
         || error.raw_os_error().is_some_and(|number| known.contains(&number))
 }

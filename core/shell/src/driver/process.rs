@@ -195,7 +195,24 @@ pub(crate) fn raise_descriptors() -> Option<u64> {
         // If the OS refuses, continue with the current limit.
         let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
     }
+    // macOS can refuse its own hard limit, which is "unlimited".
+    raise_macos_descriptors();
     descriptor_limit()
+}
+
+/// On macOS, raises the soft limit on file descriptors from its default of 256, which allows only
+/// about 100 listeners, to `OPEN_MAX`, which every version accepts.
+pub(crate) fn raise_macos_descriptors() {
+    #[cfg(target_os = "macos")]
+    {
+        use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+        const OPEN_MAX: u64 = 10_240;
+        let Rlimit { current, maximum } = getrlimit(Resource::Nofile);
+        let wanted = maximum.map_or(OPEN_MAX, |maximum| maximum.min(OPEN_MAX));
+        if current.is_some_and(|current| current < wanted) {
+            let _ = setrlimit(Resource::Nofile, Rlimit { current: Some(wanted), maximum });
+        }
+    }
 }
 
 /// Returns the soft limit on file descriptors, or `None` if there is no limit.

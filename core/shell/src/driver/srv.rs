@@ -40,8 +40,12 @@ pub(crate) fn look_up(
     poll_fn(move |_| found.try_recv().map_or(Poll::Pending, Poll::Ready))
 }
 
-/// Returns the name servers listed in `/etc/resolv.conf`.
+/// Returns the name servers listed in `/etc/resolv.conf`, or those of the adapters on Windows.
 pub(crate) fn servers() -> Vec<SocketAddr> {
+    #[cfg(windows)]
+    if let Some(all) = adapter_servers() {
+        return all;
+    }
     let text = fs::read_to_string("/etc/resolv.conf").unwrap_or_default();
     let mut all = parse_resolv_conf(&text);
     if all.is_empty() {
@@ -50,6 +54,31 @@ pub(crate) fn servers() -> Vec<SocketAddr> {
         all.push((Ipv4Addr::LOCALHOST, PORT).into());
     }
     all
+}
+
+/// Returns the name servers of the connected network adapters, in the order of their metrics.
+#[cfg(windows)]
+fn adapter_servers() -> Option<Vec<SocketAddr>> {
+    let mut adapters = ipconfig::get_adapters().ok()?;
+    adapters.retain(|adapter| adapter.oper_status() == ipconfig::OperStatus::IfOperStatusUp);
+    adapters.sort_by_key(ipconfig::Adapter::ipv4_metric);
+    let mut all = Vec::new();
+    for adapter in &adapters {
+        for ip in adapter.dns_servers() {
+            let address = match *ip {
+                // Windows lists these placeholders for an adapter without an IPv6 name server.
+                IpAddr::V6(ip) if ip.segments()[0] == 0xfec0 => continue,
+                IpAddr::V6(ip) if ip.is_unicast_link_local() => {
+                    std::net::SocketAddrV6::new(ip, PORT, 0, adapter.ipv6_if_index()).into()
+                }
+                IpAddr::V4(_) | IpAddr::V6(_) => SocketAddr::new(*ip, PORT),
+            };
+            if all.len() < SERVERS && !all.contains(&address) {
+                all.push(address);
+            }
+        }
+    }
+    (!all.is_empty()).then_some(all)
 }
 
 fn parse_resolv_conf(text: &str) -> Vec<SocketAddr> {

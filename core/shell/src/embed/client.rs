@@ -9,6 +9,7 @@ use super::worker::{self, Inbox, Input};
 use super::{Error, ErrorKind};
 use crate::config::{self, AGENT_KEYS, Agent, FORWARD_KEYS, Refusal, Warning};
 use crate::driver::in_process::{Listener, Stream};
+use crate::driver::process;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -72,6 +73,7 @@ impl Client {
     pub fn start<P: Platform>(options: ClientOptions) -> Result<Self, Error> {
         let ClientOptions { settings, token_callback, tcp_server, timeout } = options;
         let mut agent = load(&settings)?;
+        process::raise_macos_descriptors();
         let source = match (token_callback, agent.token_file.take()) {
             (Some(_), _) if agent.settings.token.is_some() => {
                 let why = "a token callback conflicts with a token or a token file; set only one";

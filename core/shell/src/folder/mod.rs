@@ -10,6 +10,8 @@ mod listing;
 mod response;
 mod root;
 pub(crate) mod target;
+#[cfg(windows)]
+mod windows;
 
 use crate::driver::in_process::Listener;
 use crate::sys::thread;

@@ -1,6 +1,8 @@
 //! Access to the files below a folder, and to nothing else.
 
 use super::target::is_visible;
+#[cfg(windows)]
+use super::windows::{is_hidden, open_below};
 use std::ffi::OsStr;
 use std::fs::{File, Metadata};
 use std::io::{self, ErrorKind};
@@ -40,6 +42,10 @@ impl Root {
             path = path.canonicalize().map_err(|_| ErrorKind::NotFound)?;
             metadata = path.symlink_metadata()?;
         }
+        #[cfg(windows)]
+        if is_hidden(&path, &metadata) {
+            return Err(ErrorKind::NotFound.into());
+        }
         let is_visible_at = |(depth, name): (usize, &OsStr)| {
             name.to_str().is_some_and(|name| is_visible(name, depth == 0))
         };
@@ -77,9 +83,4 @@ fn open_below(root: &Path, below: &Path) -> io::Result<File> {
     let file =
         below.iter().try_fold(top, |parent, name| openat(parent, name, flags, Mode::empty()));
     Ok(file?.into())
-}
-
-#[cfg(not(unix))]
-fn open_below(root: &Path, below: &Path) -> io::Result<File> {
-    File::open(root.join(below))
 }

@@ -1,13 +1,15 @@
-//! Formats a captured request as a curl command for a POSIX shell.
+//! Formats a captured request as a curl command for a POSIX shell or PowerShell.
 
 use super::body::Content;
 use super::mask::Mask;
+use super::powershell::{CurlOption, powershell_command};
 use super::store::Entry;
+use crate::sys::shell::Shell;
 use data_encoding::BASE64;
 use std::fmt::Write as _;
 
 /// Returns a command that sends the request to its service, or `None` if it cannot be repeated.
-pub(super) fn command(entry: &Entry, mask: &mut Mask) -> Option<String> {
+pub(super) fn command(entry: &Entry, mask: &mut Mask, shell: Shell) -> Option<String> {
     if entry.replay_obstacle().is_some() {
         return None;
     }
@@ -16,9 +18,10 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask) -> Option<String> {
     let masked = Some(mask.limited(|mask| content.masked(mask)).0)
         .filter(|masked| *masked != *content.bytes);
     let body = masked.as_ref().unwrap_or(&entry.progress.request.bytes);
-    let mut lines = vec![first_line(entry, &mask.url(start.head.target()), body)];
+    let (options, url) = request_line(entry, &mask.url(start.head.target()), body);
+    let mut headers = Vec::new();
     if start.origin.is_none() && start.public_url.is_none() {
-        lines.push(format!("-H 'x-pico-endpoint: {}'", start.endpoint));
+        headers.push(format!("x-pico-endpoint: {}", start.endpoint).into_bytes());
     }
     for (name, value) in fields.iter() {
         let is = |other: &str| name.eq_ignore_ascii_case(other.as_bytes());
@@ -31,13 +34,55 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask) -> Option<String> {
             continue;
         }
         let separator: &[u8] = if value.is_empty() { b";" } else { b": " };
-        lines.push(format!("-H {}", quote(&[name, separator, &mask.header(name, value)].concat())));
+        headers.push([name, separator, &mask.header(name, value)].concat());
     }
     // A header without a value stops curl from adding its own.
     let own =
         ["Accept", "User-Agent"].into_iter().chain((!body.is_empty()).then_some("Content-Type"));
     let absent = own.filter(|name| fields.get(&name.to_ascii_lowercase()).is_none());
-    lines.extend(absent.map(|name| format!("-H '{name}:'")));
+    headers.extend(absent.map(|name| format!("{name}:").into_bytes()));
+    Some(match shell {
+        Shell::Posix => posix(&options, &url, &headers, body),
+        Shell::PowerShell => powershell(options, url, headers, body),
+    })
+}
+
+/// A complete URL, or only its path if the origin is unknown.
+enum Url {
+    Complete(Vec<u8>),
+    Path(Vec<u8>),
+}
+
+fn powershell(
+    mut options: Vec<CurlOption>,
+    url: Url,
+    headers: Vec<Vec<u8>>,
+    body: &[u8],
+) -> String {
+    // curl uses the last `--request-target`, so one in `options` takes precedence.
+    options.insert(
+        0,
+        match url {
+            Url::Complete(url) => ("--url", Some(url)),
+            Url::Path(path) => ("--request-target", Some(path)),
+        },
+    );
+    options.extend(headers.into_iter().map(|header| ("-H", Some(header))));
+    powershell_command(&options, body)
+}
+
+fn posix(options: &[CurlOption], url: &Url, headers: &[Vec<u8>], body: &[u8]) -> String {
+    let mut words = vec!["curl".to_owned()];
+    for (name, value) in options {
+        words.push((*name).to_owned());
+        words.extend(value.as_deref().map(quote));
+    }
+    words.push(match url {
+        Url::Complete(url) => quote(url),
+        Url::Path(path) => UNKNOWN_ORIGIN.to_owned() + &quote(path),
+    });
+    let mut lines = vec![words.join(" ")];
+    lines.extend(headers.iter().map(|header| format!("-H {}", quote(header))));
     let mut input = String::new();
     if body.len() <= ARGUMENT_MAX && is_printable(body) {
         lines.extend((!body.is_empty()).then(|| format!("--data-raw {}", quote(body))));
@@ -45,20 +90,21 @@ pub(super) fn command(entry: &Entry, mask: &mut Mask) -> Option<String> {
         input = format!("printf %s '{}' | base64 -d |\n", BASE64.encode(body));
         lines.push("--data-binary @-".into());
     }
-    Some(input + &lines.join(" \\\n  "))
+    input + &lines.join(" \\\n  ")
 }
 
-fn first_line(entry: &Entry, target: &[u8], body: &[u8]) -> String {
+/// Returns the options and the URL that select the method, the target and the protocol.
+fn request_line(entry: &Entry, target: &[u8], body: &[u8]) -> (Vec<CurlOption>, Url) {
     let head = &entry.start.head;
-    let mut words = vec!["curl".to_owned()];
+    let mut options = Vec::new();
     match (head.method.as_str(), body.is_empty()) {
         ("GET", true) | ("POST", false) => {}
-        ("HEAD", true) => words.push("--head".into()),
-        (method, _) => words.push(format!("-X {}", quote(method.as_bytes()))),
+        ("HEAD", true) => options.push(("--head", None)),
+        (method, _) => options.push(("-X", Some(method.into()))),
     }
     let path = if target.starts_with(b"/") { target } else { b"/" };
     if path != target {
-        words.push(format!("--request-target {}", quote(target)));
+        options.push(("--request-target", Some(target.into())));
     }
     // The client chooses `Host`, so that header must not determine where the command connects.
     let origin = entry.start.origin.as_ref().or(entry.start.public_url.as_ref());
@@ -69,9 +115,8 @@ fn first_line(entry: &Entry, target: &[u8], body: &[u8]) -> String {
         ("--http2-prior-knowledge", entry.start.http2),
         ("--compressed", head.fields.get("accept-encoding").is_some()),
     ];
-    words.extend(flags.iter().filter(|(_, is_needed)| *is_needed).map(|(flag, _)| (*flag).into()));
-    words.push(origin.map_or(UNKNOWN_ORIGIN, |_| "").to_owned() + &quote(&url));
-    words.join(" ")
+    options.extend(flags.iter().filter(|(_, is_needed)| *is_needed).map(|(flag, _)| (*flag, None)));
+    (options, if origin.is_some() { Url::Complete(url) } else { Url::Path(url) })
 }
 
 /// Quotes one word. Control characters are written as escapes, because a terminal would interpret

@@ -6,6 +6,7 @@ use super::filter::Filter;
 use super::mask::Mask;
 use super::reply::serialized_len;
 use super::store::{Entry, Store};
+use crate::sys::shell::Shell;
 use pico_core::Instant;
 use pico_core::head::Fields;
 use serde_json::{Value, json};
@@ -47,7 +48,10 @@ pub(super) fn detail(entry: &Entry, reveal: bool) -> Value {
         })
     }));
     value["not_replayable"] = entry.replay_obstacle().into();
-    value["curl"] = curl::command(entry, &mut mask).into();
+    value["curl"] = curl::command(entry, &mut mask, Shell::Posix).into();
+    if cfg!(windows) {
+        value["curl_powershell"] = curl::command(entry, &mut mask, Shell::PowerShell).into();
+    }
     value["masked"] = mask.len().into();
     value
 }

@@ -9,6 +9,7 @@ mod filter;
 mod json;
 mod mask;
 mod parts;
+pub(crate) mod powershell;
 mod reply;
 mod route;
 pub(crate) mod server;

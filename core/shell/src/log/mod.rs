@@ -55,7 +55,9 @@ pub fn start(logs: Logs) {
         Format::Text => false,
         Format::Json => true,
     };
-    let colour = terminal && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
+    let colour = terminal
+        && crate::sys::console::enable_escapes()
+        && std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty());
     let lines = fmt::layer().with_ansi(colour);
     let lines = if json {
         lines.json().flatten_event(true).with_writer(|| EscapedJson(&ERRORS)).boxed()

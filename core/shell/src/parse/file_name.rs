@@ -45,6 +45,15 @@ pub(crate) fn looks_secret(text: &str) -> bool {
     is_credentials(text) || words.any(|word| word.starts_with(TOKEN) || is_random(word))
 }
 
+/// Returns whether Windows opens a device instead of a file with this name, such as `nul.json`.
+pub fn is_windows_device(name: &str) -> bool {
+    let stem = name.split('.').next().unwrap_or_default().trim_end().to_ascii_lowercase();
+    let is_port = |kind| {
+        stem.strip_prefix(kind).is_some_and(|number| matches!(number.as_bytes(), [b'0'..=b'9']))
+    };
+    ["con", "prn", "aux", "nul"].contains(&stem.as_str()) || is_port("com") || is_port("lpt")
+}
+
 fn is_credentials(text: &str) -> bool {
     let Some((name, password)) = text.split_once(':') else { return false };
     let is_drive = name.len() == 1 && password.starts_with(['/', '\\']);

@@ -9,7 +9,12 @@ use std::sync::Mutex;
 
 /// Reads and decodes a text file. Fails if it has more than `max_bytes`.
 pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
-    let bytes = File::open(file).and_then(|opened| read_all(opened, max_bytes));
+    let bytes = match file.to_str().filter(|_| cfg!(windows)) {
+        // Windows has no such files, but commands and their documentation use them.
+        Some("/dev/stdin") => read_all(std::io::stdin(), max_bytes),
+        Some("/dev/null") => Ok(Vec::new()),
+        Some(_) | None => File::open(file).and_then(|opened| read_all(opened, max_bytes)),
+    };
     decode(&bytes.map_err(|error| error.to_string())?)
 }
 

@@ -10,6 +10,7 @@ use simple_dns::rdata::RData;
 use simple_dns::{Packet, RCODE, ResourceRecord, TYPE};
 use std::fs;
 use std::net::{IpAddr, ToSocketAddrs as _};
+use std::path::PathBuf;
 
 /// Runs a lookup on a new thread. The control plane limits the number of lookups, and its timeout
 /// covers a thread that cannot start.
@@ -29,7 +30,7 @@ fn look_up(Lookup { host, proof, cluster, .. }: &Lookup) -> Answer {
             if let RData::TXT(text) = record.rdata { String::try_from(text).ok() } else { None }
         })
     });
-    let hosts_file = fs::read_to_string("/etc/hosts").unwrap_or_default();
+    let hosts_file = fs::read_to_string(hosts_path()).unwrap_or_default();
     let addresses = resolve(host, &hosts_file);
     // The system resolver does not distinguish a missing name from a failure.
     let is_missing = || {
@@ -44,6 +45,11 @@ fn look_up(Lookup { host, proof, cluster, .. }: &Lookup) -> Answer {
         cluster: cluster.flat_map(|name| resolve(name, &hosts_file)).collect(),
         addresses,
     }
+}
+
+fn hosts_path() -> PathBuf {
+    let windows = std::env::var_os("SystemRoot").filter(|_| cfg!(windows)).map(PathBuf::from);
+    windows.map_or_else(|| "/etc/hosts".into(), |root| root.join(r"System32\drivers\etc\hosts"))
 }
 
 /// Returns the addresses of a name. With a search domain appended, any name could match the

@@ -138,7 +138,7 @@ pub trait Signals: Unpin {
 /// Returns whether the runtime must leave SIGHUP alone.
 ///
 /// This is the case if the shell uses SIGHUP to reload files, or if the process was started with
-/// SIGHUP ignored, as under `nohup`. The latter is detected only on Linux.
+/// SIGHUP ignored, as under `nohup`.
 pub fn ignores_hangup() -> bool {
     #[cfg(unix)]
     if crate::sys::hangup::is_installed() {
@@ -148,8 +148,12 @@ pub fn ignores_hangup() -> bool {
     ignores(1)
 }
 
-/// Returns whether the process ignores the signal with this number. Always `false` except on Linux.
+/// Returns whether the process ignores the signal with this number. Always `false` on Windows.
 pub(crate) fn ignores(signal: i32) -> bool {
+    #[cfg(unix)]
+    if !cfg!(target_os = "linux") {
+        return super::signal_probe::is_signal_ignored(signal);
+    }
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
     let ignored = ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok());

@@ -2,5 +2,6 @@
 
 mod no_proxy;
 pub(crate) mod proxy;
+pub(crate) mod system_proxy;
 pub(crate) mod tls;
 pub(crate) mod wire;

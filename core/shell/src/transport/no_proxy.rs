@@ -42,7 +42,7 @@ fn entry_matches(entry: &str, host: &str, port: u16) -> bool {
 
 /// Splits an entry into a host and an optional port. The colons of an IPv6 address do not start a
 /// port.
-fn split(entry: &str) -> (&str, Option<u16>) {
+pub(super) fn split(entry: &str) -> (&str, Option<u16>) {
     let (name, port) = match entry.rsplit_once(':') {
         Some((name, port)) if !name.contains(':') || name.ends_with(']') => {
             (name, port.parse().ok())

@@ -1,7 +1,8 @@
-//! Selects the HTTP proxy for an outbound connection, from `connect.proxy-url` or the
-//! standard environment variables (`spec/proxies.md`).
+//! Selects the HTTP proxy for an outbound connection, from `connect.proxy-url`, the standard
+//! environment variables or the system's settings (`spec/proxies.md`).
 
 use super::no_proxy;
+use super::system_proxy::SystemProxy;
 use crate::parse::address::{self, format_host_port};
 use percent_encoding::percent_decode_str;
 use std::fmt;
@@ -111,7 +112,8 @@ impl ProxyUrl {
             let text = variable(name)?.trim().to_owned();
             (!text.is_empty()).then_some((*name, text))
         };
-        match VARIABLES.iter().find_map(lookup) {
+        let system = || Some((SYSTEM, SystemProxy::read()?.address_for(host, port)?.to_owned()));
+        match VARIABLES.iter().find_map(lookup).or_else(system) {
             None => ProxyChoice::Direct,
             Some((name, text)) => match Proxy::parse(&text) {
                 Ok(proxy) => ProxyChoice::By(proxy, name),
@@ -128,6 +130,8 @@ pub(crate) fn variable(name: &str) -> Option<String> {
 
 /// The configuration key that overrides all proxy environment variables.
 pub(crate) const KEY: &str = "connect.proxy-url";
+/// The name of the source for a proxy from the settings of Windows or macOS.
+const SYSTEM: &str = "system settings";
 const VARIABLES: [&str; 4] = ["https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY"];
 const NO_PROXY: [&str; 2] = ["no_proxy", "NO_PROXY"];
 /// SOCKS URL schemes, which other tools support but Pico does not.

@@ -19,7 +19,7 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> T
     let mut late = BTreeMap::new();
     let began = clock.now();
     let mut shown = began;
-    let terminal = io::stderr().is_terminal();
+    let terminal = io::stderr().is_terminal() && crate::sys::console::enable_escapes();
     let mut announced = false;
     while let Ok(report) = reports.recv() {
         tally.add(&report.tally);

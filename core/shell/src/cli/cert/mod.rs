@@ -13,6 +13,7 @@ use crate::parse::address::format_host_port;
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
+use crate::sys::shell::Shell;
 use authority::{Authority, InvalidFile, Issued};
 use clap::{Arg, ArgMatches, Command, ValueHint, value_parser};
 pub(super) use files::quoted;
@@ -128,19 +129,20 @@ fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
     let host = host.unwrap_or_else(|| "localhost".into());
     let [clients, agents] =
         [8001, 8002].map(|port| format!("https://{}", format_host_port(&host, port)));
+    let (shell, more) = (Shell::NATIVE, Shell::NATIVE.continuation());
     let agent = format!(
-        "pico agent http my-endpoint 3000 --connect.url {agents} \\\n    --connect.tls.root-cas \
-         {ca}"
+        "pico agent http my-endpoint 3000 --connect.url {agents} {more}\n    \
+         --connect.tls.root-cas {ca}"
     );
-    let curl = format!("curl --cacert {ca}");
-    let ask = format!("-H 'x-pico-endpoint: my-endpoint' {clients}/");
+    let curl = format!("{} --cacert {ca}", shell.curl());
+    let ask = format!("{} {clients}/", shell.endpoint_header("my-endpoint"));
     match subject {
         Subject::Client(_) => format!(
             "\nNext, require client certificates by adding these server flags:\n  \
              --upstream.tls.client-ca {ca} --proxy.tls.client-ca {ca}\n\
              Then present the certificate from an agent and from a client:\n  \
-             {agent} \\\n    --connect.tls.cert {cert} --connect.tls.key {key}\n  \
-             {curl} --cert {cert} --key {key} \\\n    {ask}\n"
+             {agent} {more}\n    --connect.tls.cert {cert} --connect.tls.key {key}\n  \
+             {curl} --cert {cert} --key {key} {more}\n    {ask}\n"
         ),
         Subject::Server(names) => {
             let wide = names.iter().find(|name| name.is_too_wide());
@@ -149,7 +151,7 @@ fn next(subject: &Subject, ca: &Path, cert: &Path, key: &Path) -> String {
             });
             format!(
                 "{}\nNext, start a server and an agent, and send a request:\n  \
-                 pico server --proxy.tls.cert {cert} --proxy.tls.key {key} \\\n    \
+                 pico server --proxy.tls.cert {cert} --proxy.tls.key {key} {more}\n    \
                  --upstream.tls.cert {cert} --upstream.tls.key {key}\n  \
                  {agent}\n  {curl} {ask}\n",
                 wide.unwrap_or_default()

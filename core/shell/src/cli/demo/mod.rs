@@ -17,6 +17,7 @@ use crate::log::{self, Logs};
 use crate::run::Failure;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
+use crate::sys::shell::Shell;
 use caller::Caller;
 use console::{Term, style};
 use pico_core::Instant;
@@ -50,8 +51,10 @@ pub(crate) fn run<P: Platform>(once: bool, logs: Logs) -> Result<(), Failure> {
     log::print_unescaped(&format!("\n{} of {count} checks passed.", count - wrong));
     if wrong == 0 && !once && io::stdout().is_terminal() {
         log::print_unescaped(&format!(
-            "\nTry it:  curl -H 'x-pico-endpoint: demo' http://{}/\n\
+            "\nTry it:  {} {} http://{}/\n\
              Press Ctrl-C to exit. To experiment with node failures, run: pico cluster",
+            Shell::NATIVE.curl(),
+            Shell::NATIVE.endpoint_header("demo"),
             setup.balancer.proxy
         ));
         log::flush();

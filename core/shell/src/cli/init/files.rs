@@ -62,7 +62,10 @@ pub(super) fn create(directory: &Path, files: &[NewFile], owner: Option<u32>) ->
     let mut created = Vec::new();
     for new in files {
         let path = directory.join(new.name);
-        let file = create_private(&path).inspect(|_| created.push(path.clone()));
+        // On Windows, a public file inherits the permissions of its directory.
+        let is_inherited = cfg!(windows) && !new.is_secret;
+        let file = if is_inherited { File::create_new(&path) } else { create_private(&path) };
+        let file = file.inspect(|_| created.push(path.clone()));
         if let Err(error) = file.and_then(|file| new.fill(file, owner)) {
             for path in created {
                 let _ = fs::remove_file(path);

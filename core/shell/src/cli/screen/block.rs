@@ -10,6 +10,7 @@ use super::{
 use crate::cli::table::wrapped;
 use crate::log::escape;
 use crate::log::units::size;
+use crate::sys::shell::Shell;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
 use pico_core::Reason;
@@ -282,12 +283,14 @@ impl Block {
         lines.extend(status_lines);
         let clients = self.clients.as_ref().filter(|_| !row.listed.is_tcp());
         if let (Some(clients), Status::Online { .. }) = (clients, &row.status) {
-            let curl = format!("Try it     curl -H 'x-pico-endpoint: {endpoint}'");
+            let shell = Shell::NATIVE;
+            let curl = format!("Try it     {} {}", shell.curl(), shell.endpoint_header(endpoint));
             // Split the command instead of truncating it, so that the user can copy it.
             if curl.len() + clients.len() + 3 <= viewport.width {
                 lines.push(format!("{curl} {clients}"));
             } else {
-                lines.extend([format!("{curl} \\"), format!("           {clients}")]);
+                let first = format!("{curl} {}", shell.continuation());
+                lines.extend([first, format!("           {clients}")]);
             }
         }
         lines

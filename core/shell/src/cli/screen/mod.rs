@@ -283,7 +283,10 @@ pub(super) fn is_foreground() -> bool {
 
 /// Returns whether the terminal supports cursor movement.
 fn supports_cursor_movement() -> bool {
-    cfg!(windows) || std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb")
+    if cfg!(windows) {
+        return crate::sys::console::enable_escapes();
+    }
+    std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb")
 }
 
 /// Prefixes a plain line with the current date and time.

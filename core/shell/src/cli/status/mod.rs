@@ -111,7 +111,8 @@ fn show(
         log::write_stdout(&text)?;
         return Ok(());
     }
-    let clear = if terminal { "\x1b[H\x1b[2J" } else { "" };
+    let clear =
+        if terminal && crate::sys::console::enable_escapes() { "\x1b[H\x1b[2J" } else { "" };
     // This channel never receives a message. It is only used to wait for a timeout.
     let (_keep, clock) = channel::<()>();
     while log::write_stdout_after(clear, &text)? {

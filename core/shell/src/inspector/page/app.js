@@ -248,9 +248,10 @@ const actions = {
   edit: () => edit(state.shown),
   cancel: () => $("#editor").close(),
   async copy() {
-    const { curl, masked } = state.shown;
+    const { masked } = state.shown;
+    const curl = state.shown.curl_powershell ?? state.shown.curl;
     await navigator.clipboard.writeText(curl);
-    const hasMasks = masked > 0 && curl.match(/\[masked-\d+\]|^printf/);
+    const hasMasks = masked > 0 && curl.match(/\[masked-\d+\]|^printf|^\$/);
     toast(hasMasks ? "Copied without credentials. Reveal them first to include them." : "Copied.");
   },
   reveal() {

@@ -122,6 +122,7 @@ function panel(request, view) {
   const empty = (message) => el("p", { className: "empty" }, message);
   if (view.tab === "curl") {
     if (request.curl === null) return empty("There is no command, because the request cannot be repeated.");
+    if (request.curl_powershell) return section("Command", "for PowerShell", preview(request.curl_powershell, view, text));
     return section("Command", "for a POSIX shell", preview(request.curl, view, text));
   }
   const message = request[view.tab];

@@ -2,7 +2,7 @@
 
 use super::files::file_error;
 use super::pem::Pem;
-use super::verifier::Verifier;
+use super::verifier::{self, Verifier};
 use super::{pair, provider};
 use crate::log;
 use crate::sys::clock::Clock;
@@ -205,7 +205,12 @@ impl ClientTls {
             Verifier::insecure(Arc::clone(&provider))
         } else {
             let pinned = roots.as_ref().map(|pem| pem.certificates.clone()).unwrap_or_default();
-            Verifier::new(Arc::clone(&provider), self.roots(roots)?, pinned, alias)?
+            let roots = self.roots(roots)?;
+            let system = verifier::of_system(&provider).filter(|_| named_ca_paths().is_empty());
+            if roots.is_empty() && system.is_none() {
+                return Err(NO_ROOTS.into());
+            }
+            Verifier::new(Arc::clone(&provider), roots, system, pinned, alias)?
         };
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier));
         let identity = match (cert, &self.cert) {
@@ -242,9 +247,6 @@ impl ClientTls {
                     .map_err(|why| file_error(ROOT_CAS, file, &why))?;
             }
         }
-        if roots.is_empty() {
-            return Err(NO_ROOTS.into());
-        }
         Ok(roots)
     }
 }
@@ -263,13 +265,18 @@ fn identity(
 /// Returns the files and directories from which the system's CAs are loaded, as far as they are
 /// known. The trust stores of macOS and Windows are not files.
 fn system_ca_paths() -> Vec<PathBuf> {
-    let directories = env::var_os("SSL_CERT_DIR").unwrap_or_default();
-    let directories = env::split_paths(&directories).filter(|path| !path.as_os_str().is_empty());
-    let named: Vec<_> = directories.chain(env::var_os("SSL_CERT_FILE").map(Into::into)).collect();
+    let named = named_ca_paths();
     if !named.is_empty() {
         return named;
     }
     SYSTEM_BUNDLES.iter().map(PathBuf::from).find(|path| path.exists()).into_iter().collect()
+}
+
+/// Returns the paths in the environment variables that replace the system's CAs.
+fn named_ca_paths() -> Vec<PathBuf> {
+    let directories = env::var_os("SSL_CERT_DIR").unwrap_or_default();
+    let directories = env::split_paths(&directories).filter(|path| !path.as_os_str().is_empty());
+    directories.chain(env::var_os("SSL_CERT_FILE").map(Into::into)).collect()
 }
 
 /// The CA bundles of Debian and Alpine, Red Hat, SUSE, and the BSDs.

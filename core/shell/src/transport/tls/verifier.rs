@@ -28,29 +28,44 @@ pub(super) struct Verifier {
     /// `Host` header sends that name as SNI, but the service's certificate may name only the host
     /// that the agent dials.
     alias: Option<ServerName<'static>>,
-    /// The verifier for CA-issued certificates and its CAs, or `None` if verification is disabled.
-    issued: Option<(Arc<WebPkiServerVerifier>, Arc<RootCertStore>)>,
+    /// The trusted CAs, or `None` if verification is disabled.
+    issuers: Option<Issuers>,
+}
+
+/// The sources of trust for CA-issued certificates.
+#[derive(Debug)]
+struct Issuers {
+    roots: Arc<RootCertStore>,
+    /// The verifier for `roots`, unless there are none.
+    webpki: Option<Arc<WebPkiServerVerifier>>,
+    /// The operating system's verifier. It also trusts the CAs that Windows downloads on demand and
+    /// those installed since `roots` was loaded. It can block on the network and reports less
+    /// precise errors, so it receives only certificates from an unknown issuer.
+    system: Option<Arc<dyn ServerCertVerifier>>,
 }
 
 impl Verifier {
-    /// Creates a verifier that trusts the CAs in `roots` and the exact certificates in `pinned`.
+    /// Creates a verifier that trusts the CAs of `roots` and `system`, and the exact certificates
+    /// in `pinned`.
     pub(super) fn new(
         provider: Arc<CryptoProvider>,
         roots: RootCertStore,
+        system: Option<Arc<dyn ServerCertVerifier>>,
         pinned: Vec<CertificateDer<'static>>,
         alias: Option<ServerName<'static>>,
     ) -> Result<Self, String> {
         let roots = Arc::new(roots);
-        let issued =
+        let webpki =
             WebPkiServerVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-        let issued = issued.build().map_err(|error| error.to_string())?;
-        Ok(Self { provider, pinned, alias, issued: Some((issued, roots)) })
+        let webpki = (!roots.is_empty()).then(|| webpki.build());
+        let webpki = webpki.transpose().map_err(|error| error.to_string())?;
+        Ok(Self { provider, pinned, alias, issuers: Some(Issuers { roots, webpki, system }) })
     }
 
     /// Creates a verifier that accepts any certificate. The peer must still prove that it has the
     /// private key.
     pub(super) const fn insecure(provider: Arc<CryptoProvider>) -> Self {
-        Self { provider, pinned: Vec::new(), alias: None, issued: None }
+        Self { provider, pinned: Vec::new(), alias: None, issuers: None }
     }
 }
 
@@ -63,7 +78,7 @@ impl ServerCertVerifier for Verifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some((issued, roots)) = &self.issued else {
+        let Some(issuers) = &self.issuers else {
             return Ok(ServerCertVerified::assertion());
         };
         let verify = |name: &ServerName<'_>| -> Result<_, Error> {
@@ -72,12 +87,7 @@ impl ServerCertVerifier for Verifier {
                 check_dates(end_entity, now)?;
                 return Ok(ServerCertVerified::assertion());
             }
-            issued.verify_server_cert(end_entity, chain, name, ocsp, now).map_err(|error| {
-                if is_ca_certificate(&error) && x509::is_self_issued(end_entity) {
-                    return CertificateError::UnknownIssuer.into();
-                }
-                blame_key(error, once(end_entity).chain(chain), Some(roots))
-            })
+            issuers.verify(end_entity, chain, name, ocsp, now)
         };
         verify(name)
             .or_else(|error| self.alias.as_ref().and_then(|alias| verify(alias).ok()).ok_or(error))
@@ -122,6 +132,48 @@ impl ServerCertVerifier for Verifier {
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
         self.provider.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+impl Issuers {
+    fn verify(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        chain: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        const UNKNOWN: Error = Error::InvalidCertificate(CertificateError::UnknownIssuer);
+        let result = self.webpki.as_ref().map_or(Err(UNKNOWN), |webpki| {
+            webpki.verify_server_cert(end_entity, chain, name, ocsp, now).map_err(|error| {
+                if is_ca_certificate(&error) && x509::is_self_issued(end_entity) {
+                    return UNKNOWN;
+                }
+                blame_key(error, once(end_entity).chain(chain), Some(&self.roots))
+            })
+        });
+        let is_unknown = result.as_ref().is_err_and(|error| *error == UNKNOWN);
+        let Some(system) = self.system.as_ref().filter(|_| is_unknown) else { return result };
+        system.verify_server_cert(end_entity, chain, name, ocsp, now).map_err(|error| {
+            use CertificateError::{NotValidForName, Revoked};
+            let is_specific = matches!(error, Error::InvalidCertificate(NotValidForName | Revoked));
+            if is_specific { error } else { UNKNOWN }
+        })
+    }
+}
+
+/// Returns the certificate verifier of Windows or macOS.
+#[cfg_attr(
+    not(any(windows, target_os = "macos")),
+    expect(unused_variables, reason = "other systems keep all their CAs in files")
+)]
+pub(super) fn of_system(provider: &Arc<CryptoProvider>) -> Option<Arc<dyn ServerCertVerifier>> {
+    cfg_select! {
+        any(windows, target_os = "macos") => {
+            Some(Arc::new(rustls_platform_verifier::Verifier::new(Arc::clone(provider)).ok()?))
+        }
+        _ => { None }
     }
 }
 
