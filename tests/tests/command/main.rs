@@ -10,6 +10,7 @@ mod hints;
 #[path = "../wire/kit.rs"]
 mod kit;
 mod ngrok;
+mod platforms;
 mod screen;
 mod setup;
 mod streams;
