@@ -42,7 +42,8 @@ fn a_password_displaces_an_open_agent_on_another_node(on: &'static Runtime) {
 
 fn the_agent_reports_the_restrictions_of_the_server(on: &Runtime) {
     let folder = Folder::new();
-    let rules = "- {endpoint: a, networks: 192.0.2.0/24, methods: GET}\n\
+    let rules = "- {endpoint: c, access: login, allow: ann@example.com}\n\
+                 - {endpoint: a, networks: 192.0.2.0/24, methods: GET}\n\
                  - {endpoint: b, networks: 0.0.0.0/0, passthrough: true, access: public}";
     let server = Server::start(on, &["--proxy.endpoints-file", &folder.write("rules", rules)]);
     let service = Service::start("one");
@@ -51,6 +52,7 @@ fn the_agent_reports_the_restrictions_of_the_server(on: &Runtime) {
         ("tcp", "a", json!(["blocked"])),
         ("http", "b", json!(["blocked"])),
         ("tcp", "b", json!([])),
+        ("http", "c", json!(["login"])),
     ] {
         let mut agent = agent(on, &server, &[protocol, &service.target(), "--name", name]);
         expect(&mut agent, "restrictions", &restrictions);

@@ -13,6 +13,7 @@ pico_sim::once!(
     link_survives_a_reload_until_the_listener_is_public,
     allow_fails_on_a_server_without_login,
     password_leaves_preflights_and_authorization_to_the_service,
+    password_of_the_server_does_not_reach_the_agent,
     unenforceable_or_conflicting_access_is_a_usage_error,
 );
 
@@ -137,6 +138,19 @@ fn password_leaves_preflights_and_authorization_to_the_service(on: &'static Runt
         let passed = ask(server, "OPTIONS", "/bytes/9000000", preflight);
         assert_eq!((passed.status, passed.body.len()), (200, 0));
     }
+}
+
+fn password_of_the_server_does_not_reach_the_agent(on: &Runtime) {
+    let (service, folder) = (Service::start("one"), Folder::new());
+    folder.write("users", "a:b\n");
+    let rules = folder.write("rules", "- {endpoint: shop, access: basic, users-file: users}");
+    let server = Server::start(on, &["--proxy.endpoints-file", &rules]);
+    let _agent =
+        agent(on, &server, &["http", &service.target(), "--name=shop", "--basic-auth=a:b"]);
+    let own = format!("x-pico-authorization: {}\r\n", basic("a:b"));
+    let both = format!("{own}authorization: {}\r\n", basic("a:b"));
+    until("the service", || ask(&server, "GET", "/", &both).status == 200);
+    assert_eq!(ask(&server, "GET", "/", &own).status, 401);
 }
 
 fn unenforceable_or_conflicting_access_is_a_usage_error(on: &Runtime) {
