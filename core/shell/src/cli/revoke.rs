@@ -179,7 +179,10 @@ impl<'a> Target<'a> {
             }
             ("token", _) => format!("if you meant a user, run pico revoke subject {subject}"),
             ("subject", Some(_)) => {
-                format!("if that is the name of a profile, run pico revoke subject {subject}")
+                format!(
+                    "that is expected for a browser login; if that is the name of a profile, run \
+                     pico revoke subject {subject}"
+                )
             }
             _ => "check the name with pico status tunnels".into(),
         }

@@ -161,7 +161,11 @@ impl Node {
             slow_request: assembly.options.slow_request(),
             records: records::Machine::new(records),
             history: assembly.history.clone().map(history),
-            revocations: Revocations::new(workers, settings.tokens.clone()),
+            revocations: Revocations::new(
+                workers,
+                settings.tokens.clone(),
+                assembly.options.login.as_deref(),
+            ),
             management: assembly.management.then(|| Management::new(assembly, seed)),
             queries: Queries::new(workers, Arc::clone(&settings)),
             last_use: LastUse::default(),

@@ -48,6 +48,8 @@ pub(super) struct Revocations {
     trusted_issuers: BTreeSet<RevokedName>,
     /// The ports that require tokens.
     token_ports: Vec<Port>,
+    /// The issuer of the login provider, if the node has one.
+    login_issuer: Option<RevokedName>,
     actions: VecDeque<Action>,
 }
 
@@ -100,8 +102,18 @@ pub(super) enum Action {
 }
 
 impl Revocations {
-    pub(super) fn new(workers: u16, token_ports: Vec<Port>) -> Self {
-        Self { unconfirmed: Unconfirmed::new(workers), token_ports, ..Self::default() }
+    pub(super) fn new(
+        workers: u16,
+        token_ports: Vec<Port>,
+        login: Option<&crate::login::Settings>,
+    ) -> Self {
+        let login_issuer = login.map(|login| RevokedName::new(&login.issuer));
+        Self {
+            unconfirmed: Unconfirmed::new(workers),
+            token_ports,
+            login_issuer,
+            ..Self::default()
+        }
     }
 
     /// Handles an input. It writes to `records` directly, because a response depends on the result.
@@ -245,10 +257,11 @@ impl Revocations {
     }
 
     /// Passes a change of the list to older nodes and to the verifier. There is no verifier if no
-    /// port requires tokens.
+    /// port requires tokens and the node has no login.
     fn publish(&mut self, revocation: &Revocation, change: fn(Revocation) -> Change) {
         self.sync_legacy_entry(revocation);
-        if revocation.of != Revoked::Tunnels && !self.token_ports.is_empty() {
+        let has_verifier = !self.token_ports.is_empty() || self.login_issuer.is_some();
+        if revocation.of != Revoked::Tunnels && has_verifier {
             self.changes.push(change(revocation.clone()));
         }
     }
@@ -295,8 +308,14 @@ impl Revocations {
                 }
                 receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
                     let own = [RevokedName::no_issuer(), RevokedName::new(CREDENTIAL_ISSUER)];
-                    !own.contains(&issuer) && !self.trusted_issuers.contains(&issuer)
+                    !own.contains(&issuer)
+                        && !self.trusted_issuers.contains(&issuer)
+                        && self.login_issuer != Some(issuer)
                 });
+                if self.login_issuer.is_some() && revocation.of != Revoked::Token {
+                    // The revocation ends sessions, even if the proxy port requires no tokens.
+                    receipt.open_ports.retain(|port| *port != Port::Proxy);
+                }
                 receipt.added = Some(revocation.clone());
                 Report::Revoked(revocation, tunnels)
             }
