@@ -10,14 +10,16 @@ use crate::tokens::{Folder, KEY, now};
 use jsonwebtoken::Algorithm;
 use pico_shell::internal::login::verified_email;
 use pico_sim::e2e::{Agent, Response, Runtime, Server, Service, Upgrades, until};
-use provider::{CLIENT_ID, CONFIDENTIAL, Mode, Provider, SECRET};
+use provider::{CLIENT_ID, CONFIDENTIAL, Mode, Provider, SECRET, merge};
 use serde_json::{Value, json};
 use visitor::{NAVIGATION, Visitor};
 
 pico_sim::once!(
     login_spans_two_nodes_and_survives_a_restart_without_the_provider,
     removing_access_closes_websockets_on_all_nodes,
+    agent_applies_its_own_list_behind_another_node,
     provider_outage_affects_only_new_logins,
+    discovery_document_is_checked_and_selects_the_client_authentication,
     invalid_id_tokens_and_callbacks_are_rejected_without_logging_secrets,
     only_verified_addresses_are_accepted,
     github_supplies_the_primary_address_organizations_and_teams,
@@ -146,6 +148,40 @@ fn removing_access_closes_websockets_on_all_nodes(on: &'static Runtime) {
     }
 }
 
+fn agent_applies_its_own_list_behind_another_node(on: &'static Runtime) {
+    let rig = Rig::new(on);
+    rig.folder.write("rules", "- {endpoint: other, access: public}");
+    let entry = rig.discovered_node(&[]);
+    let owner = rig.discovered_node(&["--cluster.join", &entry.gossip.to_string()]);
+    let allow = ["--allow", "group:support"];
+    let _agent = Agent::with(on, owner.upstream, "shop", &rig.service.target(), &allow);
+    until("the route", || Visitor::default().get(&entry, SHOP).status == 302);
+    assert_eq!(identity(&rig.log_in(&entry)), ["u-1", "ann@example.com", "support"]);
+    rig.provider.state().claims = json!({"groups": ["sales"]});
+    let denied = rig.log_in(&entry);
+    assert!(denied.status == 403 && denied.text().contains("ann@example.com"), "{denied:?}");
+    assert_eq!(rig.service.requests(), 1);
+}
+
+fn discovery_document_is_checked_and_selects_the_client_authentication(on: &'static Runtime) {
+    let rig = Rig::new(on);
+    for (metadata, cause) in [
+        (json!({"issuer": "https://other.test"}), "https://other.test"),
+        (json!({"token_endpoint": "http://other.test/token"}), "token_endpoint: expected an https"),
+        (json!({"jwks_uri": null}), "jwks_uri is missing"),
+    ] {
+        rig.provider.state().metadata = metadata;
+        let mut node = rig.node(&[]);
+        logs(&mut node, cause);
+        assert_eq!(Visitor::default().get(&node, SHOP).status, 503, "{cause}");
+    }
+    rig.provider.state().metadata =
+        json!({"token_endpoint_auth_methods_supported": ["client_secret_post"]});
+    let node = rig.discovered_node(&[]);
+    let _agent = rig.agent(&node, "shop");
+    assert_eq!(rig.log_in(&node).status, 200);
+}
+
 fn provider_outage_affects_only_new_logins(on: &'static Runtime) {
     let rig = Rig::new(on);
     rig.provider.state().mode = Mode::Failing;
@@ -228,11 +264,8 @@ fn only_verified_addresses_are_accepted(on: &'static Runtime) {
     let node = rig.discovered_node(&["--login.groups-claim", "roles"]);
     let _agent = rig.agent(&node, "shop");
     let user = |more: Value| {
-        let mut all = json!({"sub": "u-1", "email": "info@example.com", "email_verified": true});
-        all.as_object_mut()
-            .expect("an object")
-            .extend(more.as_object().cloned().unwrap_or_default());
-        Some(all)
+        let valid = json!({"sub": "u-1", "email": "info@example.com", "email_verified": true});
+        Some(merge(valid, &more))
     };
     let absent = || json!({"email": null, "email_verified": null});
     for (claims, userinfo, expected) in [

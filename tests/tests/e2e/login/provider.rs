@@ -36,6 +36,8 @@ pub(super) struct State {
     pub(super) jwks: String,
     /// Claims that replace those of a valid ID token. `null` removes a claim.
     pub(super) claims: Value,
+    /// Members that replace those of the discovery document.
+    pub(super) metadata: Value,
     /// The responses to requests with an access token, by request target. Others get 500.
     pub(super) resources: BTreeMap<String, Value>,
     /// The connections that [`Mode::Silent`] has left without a response.
@@ -65,6 +67,7 @@ impl Provider {
             jwks: signer.set(),
             signer,
             claims: json!({}),
+            metadata: json!({}),
             resources: BTreeMap::new(),
             held: Vec::new(),
             codes: BTreeMap::new(),
@@ -123,20 +126,25 @@ impl State {
 
     fn discovery_document(&self) -> Value {
         let url = &self.url;
-        json!({
+        let document = json!({
             "issuer": url,
             "authorization_endpoint": format!("{url}/authorize"),
             "token_endpoint": format!("{url}/token"),
             "userinfo_endpoint": format!("{url}/userinfo"),
             "jwks_uri": format!("{url}/jwks"),
             "authorization_response_iss_parameter_supported": true,
-        })
+        });
+        merge(document, &self.metadata)
     }
 
     fn oidc_tokens(&mut self, head: &Head, form: &Form) -> (u16, Value) {
         let basic = head.get("authorization").and_then(|value| value.strip_prefix("Basic "));
         let basic = BASE64.decode(basic.unwrap_or_default().as_bytes()).unwrap_or_default();
-        let credentials: Vec<_> = String::from_utf8_lossy(&basic).split(':').map(decode).collect();
+        let mut credentials: Vec<_> =
+            String::from_utf8_lossy(&basic).split(':').map(decode).collect();
+        if self.metadata["token_endpoint_auth_methods_supported"] == json!(["client_secret_post"]) {
+            credentials = vec![form["client_id"].clone(), form["client_secret"].clone()];
+        }
         // Like some real providers, this one repeats the request in its errors.
         let description = format!("{credentials:?} {form:?}");
         let error = |name: &str| json!({"error": name, "error_description": description});
@@ -144,14 +152,12 @@ impl State {
             return (401, error("invalid_client"));
         }
         let Some(request) = self.take_code(form) else { return (400, error("invalid_grant")) };
-        let mut claims = json!({
+        let claims = json!({
             "iss": self.url, "aud": CLIENT_ID, "sub": "u-1", "nonce": request["nonce"],
             "iat": now(), "exp": now() + 600,
             "email": "ann@example.com", "email_verified": true, "groups": ["support"],
         });
-        let all = claims.as_object_mut().expect("an object");
-        all.extend(self.claims.as_object().expect("an object").clone());
-        all.retain(|_, value| !value.is_null());
+        let claims = merge(claims, &self.claims);
         (200, json!({"access_token": "hush-access", "id_token": self.signer.sign(claims)}))
     }
 
@@ -189,6 +195,14 @@ fn serve(mut stream: TcpStream, state: &Mutex<State>) -> io::Result<()> {
     let (status, body) = state.respond(&head, &String::from_utf8_lossy(&body));
     let response = format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len());
     stream.write_all(response.as_bytes())
+}
+
+/// Replaces members of an object with those of `changes`, in which `null` removes a member.
+pub(super) fn merge(mut object: Value, changes: &Value) -> Value {
+    let members = object.as_object_mut().expect("an object");
+    members.extend(changes.as_object().expect("an object").clone());
+    members.retain(|_, value| !value.is_null());
+    object
 }
 
 fn form(text: &str) -> Form {
