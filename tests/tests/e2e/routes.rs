@@ -30,7 +30,7 @@ fn flags_route_paths_to_services_and_folders(on: &'static Runtime) {
     let dead = reserved_address().to_string();
     let flags = [
         format!("--route=/api/*={},strip-prefix,host-header=rewrite", api.target()),
-        format!("--route=head={}", api.target()),
+        format!("--route=head={},", api.target()),
         format!("--route=/docs/={path}"),
         format!("--route=/app={path},spa"),
         format!("--route=/dead={dead}"),
@@ -124,6 +124,7 @@ fn invalid_route_flag_is_an_error(on: &'static Runtime) {
         let args: Vec<_> = ["http", "3000"].into_iter().chain(flags.split(' ')).collect();
         assert_refused(on, &args, why);
     }
+    assert_refused(on, &["tcp", "22", "--route", "/a=1"], "only to HTTP");
 }
 
 fn invalid_routes_in_a_file_are_errors(on: &'static Runtime) {

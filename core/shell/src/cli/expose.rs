@@ -160,6 +160,7 @@ pub(super) fn wrong_protocol(command: &Command, flag: &str) -> Option<&'static s
         LINK_LIFETIME if has(PRIVATE) => {
             Some("--link-lifetime applies only to HTTP; a private TCP endpoint has no link")
         }
+        ROUTE | SPA if has(PRIVATE) => Some("--route and --spa apply only to HTTP"),
         CORS_PREFLIGHT if has(PRIVATE) => Some("--cors-preflight applies only to HTTP"),
         BASIC_AUTH if has(PRIVATE) => Some(
             "--basic-auth applies only to HTTP; for TCP, use --private or --service.access.networks",

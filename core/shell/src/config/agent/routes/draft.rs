@@ -35,7 +35,7 @@ impl Draft {
         let (path, addr) = route.ok_or("expected PATH=SERVICE, such as /api=8000")?;
         self.set("path", path.trim())?;
         self.set("addr", addr.trim())?;
-        for option in parts {
+        for option in parts.filter(|option| !option.is_empty()) {
             match option.split_once('=') {
                 _ if option.starts_with('/') => {
                     return Err("expected one route; repeat the flag or the item for each".into());
