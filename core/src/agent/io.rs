@@ -60,6 +60,8 @@ pub(super) enum Timer {
     Passwords,
     /// The next check whether private links have expired.
     Links,
+    /// The end of the wait for the public URL of a listener's private link.
+    LinkUrl(ListenerKey),
     /// The longest wait of an early response for the rest of its request.
     DeferredEnd(CallId),
     /// The timeout of a replay.

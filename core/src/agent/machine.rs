@@ -544,6 +544,7 @@ impl Agent {
                 let calls = self.calls.passwords.expire(io.now());
                 self.resume_calls(calls, Err(Reason::Overloaded));
             }
+            Timer::LinkUrl(key) => self.tunnels.on_link_timer(io, key),
             Timer::Links => self.expire_links(),
             Timer::DeferredEnd(call) => self.serve(|_, cx| cx.tick_deferred_end(call)),
             Timer::Replay(call) => {

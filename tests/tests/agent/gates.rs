@@ -198,6 +198,24 @@ fn link_sets_a_cookie_that_admits_its_holder() {
 }
 
 #[test]
+fn link_is_reported_once_and_waits_for_the_public_url() {
+    for urls in [&["https://*.a.test", "https://a.test/"][..], &[]] {
+        let mut site = Site::start(private());
+        if !urls.is_empty() {
+            let urls = urls.iter().copied().map(String::from).collect();
+            site.node.rpc(&mut site.rig, rpc::Input::Urls(urls));
+        }
+        site.rig.pass([&mut site.node], 30);
+        let link = |event| {
+            let Event::LinkChanged { url, link, .. } = event else { return None };
+            Some(url + &link.target())
+        };
+        let links: Vec<_> = site.events().into_iter().filter_map(link).collect();
+        assert_eq!(links, [if urls.is_empty() { "" } else { "https://a.test" }.to_owned() + LINK]);
+    }
+}
+
+#[test]
 fn visitor_without_the_link_is_refused() {
     let mut site = Site::start(private());
     let key_as_cookie = format!("Cookie: __Host-pico-link={KEY}");

@@ -1,6 +1,7 @@
 //! `--private`, `--allow` and `--cors-preflight` of `pico http` (`spec/private-links.md`).
 
 use crate::cluster::{node, wait_until_served};
+use crate::kit::Authority;
 use crate::tokens::Folder;
 use pico_sim::e2e::{Browser, Process, Response, Runtime, Server, Service, dead_address, until};
 use pico_sim::laws::passwords::basic;
@@ -48,9 +49,8 @@ fn private_link_admits_its_holder_and_stays_out_of_logs(on: &'static Runtime) {
     let logs = ["--log.level=debug", "--access-log.query=true", "--access-log.file", &log];
     let flags = [&["http", &target, "--name=shop", "--private"][..], &logs].concat();
     let mut agent = agent(on, &server, &flags);
-    assert_eq!(next_event(&mut agent, "access")["restrictions"], json!(["link"]));
-    let url = next_event(&mut agent, "link")["url"].take();
-    let link = url.as_str().and_then(|url| url.strip_prefix("http://shop.a.test")).expect("a link");
+    let link = &next_link(&mut agent)[..];
+    agent.wait_for("the access", |line| line.contains(r#""restrictions":["link"]"#).then_some(()));
     until("the refusal", || ask(&server, "GET", "/", "").status == 403);
     let opened = ask(&server, "GET", link, "");
     let cookie = opened.head.get("set-cookie").and_then(|it| it.split(';').next());
@@ -58,34 +58,37 @@ fn private_link_admits_its_holder_and_stays_out_of_logs(on: &'static Runtime) {
     let seen = ask(&server, "GET", "/head", &format!("cookie: {cookie}; a=1\r\n")).text();
     assert!(seen.contains("cookie: a=1") && service.requests() == 1, "{seen}");
 
-    let [agent, server] = [agent, server.process].map(|process| {
+    let [mut agent, server] = [agent, server.process].map(|process| {
         process.terminate();
         process.wait()
     });
+    agent.stdout.retain(|line| !line.contains(r#""event":"link""#));
     let all = format!("{seen} {agent:?} {server:?} {}", fs::read_to_string(log).expect("a log"));
     let count = |text: &str| all.matches(text.rsplit('=').next().expect("a value")).count();
-    assert_eq!([link, cookie].map(count), [1, 0], "only the link event has a secret: {all}");
+    assert_eq!([link, cookie].map(count), [0, 0], "{all}");
 }
 
 fn browser_opens_a_private_folder(on: &'static Runtime) {
-    let Some(mut browser) = Browser::start() else { return };
-    let (server, folder) =
-        (Server::start(on, &["--proxy.public-url=http://*.localhost"]), Folder::new());
+    let (folder, pair) = (Folder::new(), Authority::new("link").issue(&["shop.a.test"]));
+    let cert = format!("--proxy.tls.cert={}", folder.write("cert", &pair.cert));
+    let key = format!("--proxy.tls.key={}", folder.write("key", &pair.key));
+    let flags =
+        ["--proxy.public-url=https://*.a.test", "--proxy.tls.accept-plain=true", &cert, &key];
+    let server = Server::start(on, &flags);
+    let Some(mut browser) = Browser::start_with_hosts(&[("*.test", server.proxy)]) else { return };
     let page = folder.write("index.html", "<h1>Draft</h1>");
-    let mut agent = agent(
-        on,
-        &server,
-        &["http", page.trim_end_matches("index.html"), "--name=shop", "--private"],
-    );
-    let (link, site) =
-        (next_link(&mut agent), format!("http://shop.localhost:{}", server.proxy.port()));
+    let root = page.trim_end_matches("index.html");
+    let mut agent = agent(on, &server, &["http", root, "--name=shop", "--private"]);
+    let (link, site) = (next_link(&mut agent), "https://shop.a.test");
     until("the refusal", || ask(&server, "GET", "/", "").status == 403);
-    browser.open(&site);
+    browser.open(site);
     assert!(browser.text("dl").contains("403"));
     browser.open(&format!("{site}{link}"));
     browser.wait_for_text("h1", "Draft");
     let state = browser.eval("[location.href, document.cookie, document.referrer]");
     assert_eq!(state, json!([format!("{site}/"), "", ""]));
+    let status = browser.eval("fetch('/', {method: 'POST'}).then((response) => response.status)");
+    assert_eq!(status, 405, "the request passes the origin check and reaches the folder");
 }
 
 fn link_survives_a_reload_until_the_listener_is_public(on: &'static Runtime) {

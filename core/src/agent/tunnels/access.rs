@@ -1,13 +1,16 @@
 //! Combines a listener's own restrictions with the reports of its nodes (`spec/precedence.md`).
 
 use crate::agent::gate::{Gate, PrivateLink};
-use crate::agent::listeners::Listener;
+use crate::agent::io::{Io, Timer};
+use crate::agent::listeners::{Listener, ListenerKey};
 use crate::event::ListenerAccess;
 use crate::id::{Boot, ConnId};
 use crate::protection::{AccessReport, NODES_MAX, Protection, Restriction};
+use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::time::Duration;
 
 /// What the agent knows about who can reach one listener.
 #[derive(Default, Debug)]
@@ -27,6 +30,8 @@ pub(super) struct AccessView {
 struct Link {
     link: PrivateLink,
     reported: Option<String>,
+    /// The time until which the report waits for a public URL.
+    wait_until: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -46,8 +51,9 @@ impl AccessView {
             Gate::Link(_) => Restriction::Link,
             Gate::Login(_) => Restriction::Login,
         });
-        let link =
-            listener.link().map(|link| Box::new(Link { link: link.clone(), reported: None }));
+        let link = listener
+            .link()
+            .map(|link| Box::new(Link { link: link.clone(), reported: None, wait_until: None }));
         Self { own: own.chain(gate).collect(), link, ..Self::default() }
     }
 
@@ -115,9 +121,20 @@ impl AccessView {
 
     /// Returns the listener's private link and the URL to which it is relative, if either has
     /// changed. The URL is empty if the server has sent none.
-    pub(super) fn poll_link(&mut self, urls: &[String]) -> Option<(String, PrivateLink)> {
-        let Link { link, reported } = &mut **self.link.as_mut().filter(|_| !self.superseded)?;
+    pub(super) fn poll_link(
+        &mut self,
+        io: &mut Io,
+        key: ListenerKey,
+        urls: &[String],
+    ) -> Option<(String, PrivateLink)> {
+        let Link { link, reported, wait_until } =
+            &mut **self.link.as_mut().filter(|_| !self.superseded)?;
         let url = urls.iter().find(|url| url.starts_with("http") && !url.contains('*'));
+        let until = *wait_until.get_or_insert(io.now() + URL_WAIT);
+        if url.is_none() && io.now() < until {
+            io.timers.want(Timer::LinkUrl(key), Some(until));
+            return None;
+        }
         let url = url.map_or("", |url| url.trim_end_matches('/'));
         (reported.as_deref() != Some(url))
             .then(|| (reported.insert(url.into()).clone(), link.clone()))
@@ -138,3 +155,7 @@ impl AccessView {
         }
     }
 }
+
+/// How long a link waits for a public URL. A node sends its URLs just after the listener is online,
+/// and sends nothing if it has none.
+const URL_WAIT: Duration = Duration::from_secs(1);

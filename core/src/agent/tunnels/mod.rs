@@ -190,6 +190,11 @@ impl Tunnels {
         self.groups.at_mut(listener).access.superseded = true;
     }
 
+    /// Reports a private link for which no public URL has arrived.
+    pub(super) fn on_link_timer(&mut self, io: &mut Io, listener: ListenerKey) {
+        self.update_access(io, Slot { nth: 0, listener });
+    }
+
     /// Reports that a listener's private link has expired.
     pub(super) fn report_link_expiry(&self, io: &mut Io, listener: ListenerKey) {
         let group = self.groups.at(listener);
@@ -231,6 +236,7 @@ impl Tunnels {
 
     /// Forgets a stopped listener whose connections have all closed.
     pub(super) fn remove(&mut self, io: &mut Io, listener: ListenerKey) {
+        io.timers.forget(Timer::LinkUrl(listener));
         for at in self.groups.remove(listener).select(|_| true) {
             io.timers.forget(Timer::Registration(at));
             io.names.leave(self.server, Waiter::Registration(at));
@@ -304,7 +310,7 @@ impl Tunnels {
             io.events.push(Event::AccessChanged { endpoint, service, access });
         }
         if !online.is_empty()
-            && let Some((url, link)) = group.access.poll_link(&group.urls)
+            && let Some((url, link)) = group.access.poll_link(io, at.listener, &group.urls)
         {
             let (endpoint, (_, service)) = (group.endpoint.clone(), group.names());
             io.events.push(Event::LinkChanged { endpoint, service, url, link });
