@@ -46,6 +46,10 @@ impl Site {
     ///
     /// `SameSite` does not cover this, because all endpoints under one domain are the same site.
     pub(crate) fn is_foreign(&self, head: &RequestHead) -> bool {
+        // Safari keeps the `Origin` of the provider's form when redirects turn its POST into a GET.
+        if head.fields.get("sec-fetch-mode").is_some() && can_redirect(head) {
+            return false;
+        }
         let relation = head.fields.get("sec-fetch-site");
         let is_own = |origin: &[u8]| {
             let scheme = if self.is_secure() { "https://" } else { "http://" };

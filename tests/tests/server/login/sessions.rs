@@ -133,6 +133,18 @@ fn page_of_a_sibling_host_cannot_use_the_session() {
 }
 
 #[test]
+fn navigation_that_keeps_the_origin_of_the_providers_form_has_its_session() {
+    let mut world = logged_in();
+    for origin in ["null", ISSUER] {
+        let headers = format!("Origin: {origin}\r\nSec-Fetch-Site: cross-site\r\n");
+        assert_eq!(world.call(GET, &format!("{headers}{NAVIGATE}")).values("user"), ["id-ann"]);
+        // A script can imitate a navigation, except for `Sec-Fetch-Mode`.
+        let imitation = format!("{headers}Accept: text/html\r\nUpgrade-Insecure-Requests: 1\r\n");
+        assert_eq!(world.ask(GET, &imitation).status(), 403);
+    }
+}
+
+#[test]
 fn neither_a_client_nor_a_trusted_proxy_can_name_the_user() {
     for is_trusted in [false, true] {
         let mut world = World::with(|settings, options| {
