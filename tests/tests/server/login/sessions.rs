@@ -8,7 +8,7 @@ use crate::http2::{frame, headers};
 use crate::kit::Agent;
 use crate::management_kit::{self, ok};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
-use pico_core::endpoints::EndpointRules;
+use pico_core::endpoints::{Access, EndpointRule, EndpointRules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::server::ToNode;
@@ -297,6 +297,26 @@ fn removal_from_the_list_ends_only_the_access_of_that_user() {
     world.tell_nodes(&ToNode::Rules(rules(&["bob@example.com"])));
     assert!(world.is_open(&other) && !sockets.iter().any(|it| world.is_open(it)));
     assert_eq!(world.ask(GET, "").status(), 403);
+}
+
+#[test]
+fn rule_that_replaces_the_login_with_other_credentials_closes_websockets() {
+    for (access, requires_tokens, stays_open) in [
+        (Some(Access::Basic(Users::default())), false, false),
+        (Some(Access::Token), true, false),
+        (None, true, false),
+        (Some(Access::Public), true, true),
+        (None, false, true),
+    ] {
+        let case = format!("{access:?} {requires_tokens}");
+        let mut world = if requires_tokens { World::with(require_tokens) } else { World::new() };
+        world.log_in(APP, &ann());
+        let socket = world.open_websocket(APP);
+        let old = rules(&["ann@example.com"]).of(&"app".parse().unwrap()).unwrap().clone();
+        let new = access.map(|access| EndpointRule { access, ..old }).into_iter().collect();
+        world.tell_nodes(&ToNode::Rules(Arc::new(EndpointRules::new(new, Hosts::default()))));
+        assert_eq!(world.is_open(&socket), stays_open, "{case}");
+    }
 }
 
 #[test]

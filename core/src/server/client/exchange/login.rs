@@ -3,6 +3,7 @@
 use super::tokens::Operation;
 use super::{Exchange, PendingRequest, Suspended};
 use crate::auth::Revocation;
+use crate::endpoints::Access;
 use crate::head::{Fields, RequestHead, ResponseHead, elements};
 use crate::host::Port;
 use crate::login::flow::{LOGIN_PATH, Outcome};
@@ -237,7 +238,16 @@ impl Exchange {
         };
         let snapshot = &client.admission.snapshot;
         let list = snapshot.rules.allow_list(&site.endpoint).filter(|_| login.depends_on_rule);
-        let error = if !snapshot.login.as_ref().is_some_and(|it| it.keys.contains(*key)) {
+        // A list cannot be empty, so removing its last user means replacing the rule.
+        let needs_other_credentials = login.depends_on_rule
+            && list.is_none()
+            && match snapshot.rules.of(&site.endpoint).map(|rule| &rule.access) {
+                Some(Access::Public) => false,
+                Some(Access::Token) | None => client.settings.tokens.contains(&Port::Proxy),
+                Some(Access::Basic(_)) => true,
+            };
+        let has_key = snapshot.login.as_ref().is_some_and(|it| it.keys.contains(*key));
+        let error = if needs_other_credentials || !has_key {
             Error::SessionEnded
         } else if list.is_some_and(|list| !list.allows(&session.user)) {
             Error::denied(&session.user, false)
