@@ -1,6 +1,6 @@
 //! The cookies of a login, which services can neither read nor set.
 
-use crate::head::Fields;
+use crate::head::{Fields, elements};
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -68,6 +68,18 @@ pub(crate) fn strip_response(fields: &mut Fields) {
         fields
             .retain(|name, line| !(name.eq_ignore_ascii_case(b"set-cookie") && is_reserved(line)));
     }
+}
+
+/// Keeps shared caches from storing a response. They do not treat a cookie as a credential.
+pub(crate) fn make_private(fields: &mut Fields) {
+    if fields.has_token("cache-control", "private") || fields.has_token("cache-control", "no-store")
+    {
+        return;
+    }
+    let others = fields.all("cache-control").flat_map(elements);
+    let others = others.filter(|directive| !directive.eq_ignore_ascii_case(b"public"));
+    let value = [&b"private"[..]].into_iter().chain(others).collect::<Vec<_>>().join(&b", "[..]);
+    fields.set(b"Cache-Control", &value);
 }
 
 fn has_reserved(line: &[u8]) -> bool {

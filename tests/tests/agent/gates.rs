@@ -249,6 +249,21 @@ fn secrets_reach_neither_the_service_nor_the_log_nor_the_inspector() {
 }
 
 #[test]
+fn shared_cache_may_not_store_a_response_behind_a_link() {
+    let mut site = Site::start(private());
+    for (sent, received) in [
+        ("", "private"),
+        ("Cache-Control: public, max-age=60\r\n", "private, max-age=60"),
+        ("Cache-Control: no-store\r\n", "no-store"),
+    ] {
+        let stream = site.open("GET", "/app.js", &[COOKIE], true);
+        let response = format!("HTTP/1.1 200 OK\r\n{sent}Content-Length: 0\r\n\r\n");
+        let fields = site.finish(stream, response.as_bytes()).head.fields;
+        assert_eq!(fields.all("cache-control").collect::<Vec<_>>(), [received.as_bytes()]);
+    }
+}
+
+#[test]
 fn service_cannot_set_the_cookie_of_the_link() {
     let mut site = Site::start(private());
     let stream = site.open("GET", "/", &[COOKIE], true);

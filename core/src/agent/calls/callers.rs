@@ -22,7 +22,7 @@ use crate::host::recipient::Recipient;
 use crate::host::{Action, Fault};
 use crate::http1::{Cause, Defect, framing, rules};
 use crate::id::{ConnId, StreamId};
-use crate::login::wire;
+use crate::login::{cookie, wire};
 use crate::note::Note;
 use crate::reason::Reason;
 use crate::resume::handshake::{Secret, Ticket};
@@ -300,7 +300,12 @@ impl<'a> Callers<'a> {
             rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
         }
         match call.visitor.as_deref() {
-            Some(Visitor::Guest) => link::strip_response(&mut head.fields),
+            Some(Visitor::Guest) => {
+                link::strip_response(&mut head.fields);
+                if !head.status.is_informational() {
+                    cookie::make_private(&mut head.fields);
+                }
+            }
             Some(Visitor::Preflight) => {
                 access::strip_preflight_response(&mut head.fields);
                 if !(interim || end) {

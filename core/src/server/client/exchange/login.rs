@@ -4,7 +4,7 @@ use super::tokens::Operation;
 use super::{Exchange, PendingRequest, Suspended};
 use crate::auth::Revocation;
 use crate::endpoints::Access;
-use crate::head::{Fields, RequestHead, ResponseHead, elements};
+use crate::head::{RequestHead, ResponseHead};
 use crate::host::Port;
 use crate::login::flow::{LOGIN_PATH, Outcome};
 use crate::login::session::{AgentGroups, Session};
@@ -21,7 +21,6 @@ use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::ToString as _;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
 use http::StatusCode;
 
 /// The login of the request in flight.
@@ -186,7 +185,7 @@ impl Exchange {
         let Some(login) = &self.login else { return false };
         let (session, can_redirect) = (login.session().cloned(), login.visitor.start.is_some());
         if session.is_some() && !head.status.is_informational() {
-            make_private(&mut head.fields);
+            cookie::make_private(&mut head.fields);
         }
         let is_refusal = matches!(head.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
         let Some(groups) = is_refusal.then(|| wire::read_mark(&head.fields)).flatten() else {
@@ -280,16 +279,4 @@ impl Exchange {
             self.send_error(client, (reason, &message.replace(is_unsafe, "?")), |_| ());
         }
     }
-}
-
-/// Keeps shared caches from storing a response. They do not treat a cookie as a credential.
-fn make_private(fields: &mut Fields) {
-    if fields.has_token("cache-control", "private") || fields.has_token("cache-control", "no-store")
-    {
-        return;
-    }
-    let others = fields.all("cache-control").flat_map(elements);
-    let others = others.filter(|directive| !directive.eq_ignore_ascii_case(b"public"));
-    let value = [&b"private"[..]].into_iter().chain(others).collect::<Vec<_>>().join(&b", "[..]);
-    fields.set(b"Cache-Control", &value);
 }
