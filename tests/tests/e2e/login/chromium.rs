@@ -2,10 +2,11 @@
 //! package and sets `PICO_OIDC_PROVIDER` to its directory.
 
 use super::provider::{CLIENT_ID, SECRET};
+use super::visitor::Visitor;
 use super::{logs, wait_for_discovery};
 use crate::kit::Authority;
 use crate::tokens::Folder;
-use pico_sim::e2e::{Agent, Browser, Head, Process, Runtime, Server, skip_without};
+use pico_sim::e2e::{Agent, Browser, Head, Process, Runtime, Server, skip_without, until};
 use std::error::Error;
 use std::io::{BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -32,6 +33,8 @@ fn browser_logs_in_across_two_nodes_with_two_tabs(on: &'static Runtime) {
     let generated = agent.wait_for("the public URL", |line| {
         line.split_whitespace().find(|word| word.ends_with(".pico.test")).map(String::from)
     });
+    let start = format!("{generated}/");
+    until("the routes", || Visitor::default().get(&front, &start).status == 302);
     // Only the callback reaches the node of the agents.
     let hosts = [("pico.test", back.proxy), ("*.test", front.proxy)];
     let Some(mut browser) = Browser::start_with_hosts(&hosts) else { return };
