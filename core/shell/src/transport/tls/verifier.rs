@@ -169,6 +169,11 @@ impl Issuers {
     expect(unused_variables, reason = "other systems keep all their CAs in files")
 )]
 pub(super) fn of_system(provider: &Arc<CryptoProvider>) -> Option<Arc<dyn ServerCertVerifier>> {
+    // Wine 8 accepts a chain that ends without a trusted root. It downloads no roots either.
+    #[cfg(windows)]
+    if windows_registry::LOCAL_MACHINE.open(r"Software\Wine").is_ok() {
+        return None;
+    }
     cfg_select! {
         any(windows, target_os = "macos") => {
             Some(Arc::new(rustls_platform_verifier::Verifier::new(Arc::clone(provider)).ok()?))
