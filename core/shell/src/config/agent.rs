@@ -56,6 +56,7 @@ use std::time::Duration;
 
 /// The configuration of an agent.
 #[derive(Clone, Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Agent {
     /// Log levels and format.
     pub logs: Logs,

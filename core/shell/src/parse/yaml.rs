@@ -205,7 +205,7 @@ impl Reader<'_> {
                 }
                 Node::Map(pairs) => self.map(&name, pairs, entries),
                 Node::List(items) if name == ROUTES && self.item => {
-                    self.routes(key, items, entries)
+                    self.routes(key, items, entries);
                 }
                 Node::List(items) => {
                     for item in items {

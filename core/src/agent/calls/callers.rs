@@ -99,7 +99,7 @@ impl<'a> Callers<'a> {
             .then(|| wire::read_identity(&head.fields).map(|user| user.name().into()))
             .flatten();
         let stripped = path_route.filter(|route| route.strip_prefix);
-        let stripped = stripped.map(|route| PrefixRewrite::new(&route.prefix, &head));
+        let stripped = stripped.map(|route| Box::new(PrefixRewrite::new(&route.prefix, &head)));
         let rewrite =
             if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), backend) };
         let mut record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));

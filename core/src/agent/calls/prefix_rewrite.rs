@@ -21,18 +21,18 @@ pub(super) struct PrefixRewrite {
 
 impl PrefixRewrite {
     /// Creates the mapping for a request whose `Host` has not been rewritten yet.
-    pub(super) fn new(prefix: &PathPrefix, head: &RequestHead) -> Box<Self> {
+    pub(super) fn new(prefix: &PathPrefix, head: &RequestHead) -> Self {
         let fields = &head.fields;
         let host = fields.get("x-forwarded-host").or_else(|| fields.get("host"));
         // A node removes this header unless a trusted proxy has sent it.
         let outer = fields.only("x-forwarded-prefix").filter(|outer| outer.starts_with(b"/"));
         let outer = outer.map_or(&[][..], |outer| outer.strip_suffix(b"/").unwrap_or(outer));
-        Box::new(Self {
+        Self {
             prefix: prefix.clone(),
             forwarded: [outer, prefix.as_str().as_bytes()].concat(),
             host: host.unwrap_or_default().to_vec(),
             rest: path(prefix.split(origin_form(head)).1).to_vec(),
-        })
+        }
     }
 
     /// Removes the prefix from the target, and sets `X-Forwarded-Prefix`.

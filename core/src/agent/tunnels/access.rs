@@ -20,14 +20,14 @@ pub(super) struct AccessView {
     /// The nodes of closed tunnels, which gossip may still list.
     former: Vec<Boot>,
     reported: Option<ListenerAccess>,
-    link: Option<Box<Link>>,
+    link: Option<Box<LinkReport>>,
     /// Whether a reload has replaced the listener, whose restrictions are then out of date.
     pub(super) superseded: bool,
 }
 
 /// A listener's private link, and the public URL with which it was last reported.
 #[derive(Debug)]
-struct Link {
+struct LinkReport {
     link: PrivateLink,
     reported: Option<String>,
     /// The time until which the report waits for a public URL.
@@ -51,9 +51,9 @@ impl AccessView {
             Gate::Link(_) => Restriction::Link,
             Gate::Login(_) => Restriction::Login,
         });
-        let link = listener
-            .link()
-            .map(|link| Box::new(Link { link: link.clone(), reported: None, wait_until: None }));
+        let link = listener.link().map(|link| {
+            Box::new(LinkReport { link: link.clone(), reported: None, wait_until: None })
+        });
         Self { own: own.chain(gate).collect(), link, ..Self::default() }
     }
 
@@ -127,7 +127,7 @@ impl AccessView {
         key: ListenerKey,
         urls: &[String],
     ) -> Option<(String, PrivateLink)> {
-        let Link { link, reported, wait_until } =
+        let LinkReport { link, reported, wait_until } =
             &mut **self.link.as_mut().filter(|_| !self.superseded)?;
         let url = urls.iter().find(|url| url.starts_with("http") && !url.contains('*'));
         let until = *wait_until.get_or_insert(io.now() + URL_WAIT);

@@ -110,7 +110,7 @@ fn item_listener(
             }
             "spa" if entry.unset || flag(&entry.text) == Ok(false) => {}
             "spa" => {
-                errors.add(format!("{}: {}", item.location(entry.at), folder::SPA_NEEDS_FOLDER))
+                errors.add(format!("{}: {}", item.location(entry.at), folder::SPA_NEEDS_FOLDER));
             }
             name if ServiceHealth::has_key(name) || routes::is_key(name) => {}
             _ => errors.add(item.unknown_key(entry, KEYS.listener)),

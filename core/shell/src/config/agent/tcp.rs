@@ -102,7 +102,7 @@ impl Agent {
                 "endpoint" | "addr" | "protocol" | "access.networks" | "access.private" => {}
                 other if ServiceHealth::has_key(other) => {}
                 other if KEYS.is_listener_key(other) || super::routes::is_key(other) => {
-                    errors.add(item.error(entry, ONLY_HTTP))
+                    errors.add(item.error(entry, ONLY_HTTP));
                 }
                 _ => errors.add(item.unknown_key(entry, KEYS.listener)),
             }
