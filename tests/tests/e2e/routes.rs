@@ -8,6 +8,7 @@ pico_sim::once!(
     flags_route_paths_to_services_and_folders,
     reload_changes_the_routes_of_a_file,
     dead_route_fails_over_to_another_agent,
+    replicas_with_different_paths_start_with_a_warning,
     invalid_route_flag_is_an_error,
     invalid_routes_in_a_file_are_errors,
 );
@@ -99,6 +100,19 @@ fn dead_route_fails_over_to_another_agent(on: &'static Runtime) {
     }
 }
 
+fn replicas_with_different_paths_start_with_a_warning(on: &'static Runtime) {
+    let (server, folder) = (Server::start(on, &[]), Folder::new());
+    let services = ["api", "web"].map(Service::start);
+    let [api, web] = services.each_ref().map(|it| format!("endpoint: a, addr: '{}'", it.target()));
+    let listeners = format!("[{{{api}, access.paths: [/api/*]}}, {{{web}}}]");
+    let text = format!("connect.url: http://{}\nlisteners: {listeners}", server.upstream);
+    let agent = on.run(&["agent", "start", "--config", &folder.write("agent.yaml", &text)]);
+    until("the endpoint", || get(&server, "/").text() == "web");
+    agent.terminate();
+    let ended = agent.wait();
+    assert!(ended.stderr.concat().contains("one listener with routes"), "{ended:?}");
+}
+
 fn assert_refused(on: &Runtime, args: &[&str], why: &str) {
     let ended = on.run(args).wait();
     assert_eq!(ended.status.code(), Some(2), "{args:?}: {ended:?}");
@@ -130,7 +144,6 @@ fn invalid_route_flag_is_an_error(on: &'static Runtime) {
 fn invalid_routes_in_a_file_are_errors(on: &'static Runtime) {
     let folder = Folder::new();
     for (listeners, why) in [
-        ("addr: 1, access.paths: [/api/*]}, {endpoint: a, addr: 2", "one listener with routes"),
         ("addr: 1, routes: [/a=3]}, {endpoint: a, addr: 2", "the same routes"),
         ("addr: 1, routes: {/api: 2}", "expected a list"),
         ("addr: 1, routes: [{path: /api}]", "path and addr"),

@@ -215,12 +215,13 @@ impl Agent {
                 item.location(item.at)
             )
         };
-        let advice = "; use one listener with routes, such as routes: [{path: /api, addr: 8000}]";
-        if !is_same_set(paths) {
-            return Err(describe("access.paths") + advice);
-        }
         if !is_same_set(prefixes.each_ref().map(Vec::as_slice)) {
             return Err(describe(ROUTES) + "; give both listeners the same routes");
+        }
+        // Releases have accepted files with these differences, so they are only warnings.
+        if !is_same_set(paths) {
+            let advice = "use one listener with routes, such as routes: [{path: /api, addr: 8000}]";
+            self.warnings.push(format!("{}; {advice}", describe("access.paths")));
         }
         if !is_same_set(methods) {
             self.warnings.push(describe("access.methods"));
