@@ -2,7 +2,9 @@
 #![cfg(unix)]
 #![allow(clippy::unwrap_used, reason = "a failed unwrap fails the test")]
 
-use pico_sim::e2e::{Client, Process, Runtime, Scripted, Server, reserved_address, until_some};
+use pico_sim::e2e::{
+    Client, Process, Runtime, Scripted, Server, reserved_address, until, until_some,
+};
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -64,10 +66,10 @@ fn only_open_ended_responses_are_not_failures_when_the_client_leaves(on: &'stati
         assert_eq!(code(&mut server.process, path).as_str(), expected, "{path}");
     }
     for (admin, prefix) in [(admin, "pico_agent"), (server.admin, "pico")] {
-        let metrics = get(admin, "/metrics");
         for sample in ["answered_total 2", "failed_total{code=\"canceled\"} 1"] {
             let sample = format!("{prefix}_requests_{sample}");
-            assert!(metrics.lines().any(|line| line == sample), "{sample}: {metrics}");
+            // A response omits the counters of a worker that is too slow to report them.
+            until(&sample, || get(admin, "/metrics").lines().any(|line| line == sample));
         }
     }
 

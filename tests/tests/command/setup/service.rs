@@ -147,7 +147,7 @@ fn an_agent_is_installed_listed_and_removed_as_a_user_service(on: &'static Runti
 
 fn the_server_of_init_gets_the_sandbox_of_the_packaged_unit(on: &'static Runtime) {
     let host = Host::new(on, "server");
-    host.0.run("init example.com --accept-terms --address 203.0.113.7").ok();
+    host.0.run("init example.com --accept-terms --address 203.0.113.7 --web-server none").ok();
     let start = fs::read_to_string("/proc/sys/net/ipv4/ip_unprivileged_port_start");
     if start.is_ok_and(|port| port.trim() == "1024") {
         host.run("install --user").refused("sudo");
