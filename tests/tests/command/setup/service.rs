@@ -12,6 +12,7 @@ use std::{fs, io};
 pico_sim::once!(
     an_agent_is_installed_listed_and_removed_as_a_user_service,
     the_server_of_init_gets_the_sandbox_of_the_packaged_unit,
+    the_sandbox_allows_exporting_certificates,
     secrets_reach_only_the_private_file,
     special_characters_are_escaped_for_systemd,
     special_characters_are_escaped_for_launchd,
@@ -167,6 +168,18 @@ fn the_server_of_init_gets_the_sandbox_of_the_packaged_unit(on: &'static Runtime
     }
     host.run("uninstall").ok();
     assert!(host.0.path("state").is_dir() && host.0.path("tokens.keys").is_file());
+}
+
+fn the_sandbox_allows_exporting_certificates(on: &'static Runtime) {
+    let host = Host::new(on, "export");
+    host.0.init("example.com").ok();
+    let install = "install --system --dry-run server --acme.export-dir";
+    host.run(&format!("{install} state/certificates")).ok();
+    host.run(&format!("{install} exported")).refused("create it");
+    fs::create_dir(host.0.path("exported")).unwrap();
+    let out = host.run(&format!("{install} exported")).ok();
+    let mut writable = out.lines().filter(|line| line.starts_with("ReadWritePaths="));
+    assert!(writable.any(|line| line.contains("/exported")), "{out}");
 }
 
 fn secrets_reach_only_the_private_file(on: &'static Runtime) {

@@ -93,10 +93,12 @@ pub(super) fn report(matches: &ArgMatches) -> Result<(), Failure> {
     let addresses = settings.iter().filter(|it| it.key.ends_with("-addr"));
     let addresses = addresses.filter(|it| !it.key.contains("advertise"));
     let ports = addresses.filter_map(|it| it.value.rsplit(':').next()?.parse().ok());
+    let state_directory = file("state-dir");
+    let exported = export_directory(file("acme.export-dir"), state_directory.as_deref())?;
     let needs = Needs {
         grace_period: value("grace-period").and_then(|it| positive(it).ok()).unwrap_or_default(),
-        state_directory: file("state-dir"),
-        writable: WRITTEN_FILES.into_iter().filter_map(parent).collect(),
+        state_directory,
+        writable: WRITTEN_FILES.into_iter().filter_map(parent).chain(exported).collect(),
         lowest_port: ports.filter(|port| *port != 0).min(),
         uses_tmp: settings.iter().any(|it| it.value.contains("/tmp/")),
         ..needs
@@ -133,6 +135,22 @@ fn forwarder(matches: &ArgMatches) -> Result<(Vec<Setting>, Needs), Refusal> {
     require_server(&settings, "url")?;
     config.warnings.iter().for_each(Warning::print);
     Ok((settings, Needs { profile: config.login.map(|login| login.name), ..Needs::default() }))
+}
+
+/// Returns `acme.export-dir` if it is outside the state directory. It must then exist, because the
+/// sandbox of a service does not allow creating it.
+fn export_directory(
+    directory: Option<PathBuf>,
+    state: Option<&Path>,
+) -> Result<Option<PathBuf>, Refusal> {
+    match directory.filter(|it| !state.is_some_and(|state| it.starts_with(state))) {
+        Some(missing) if !missing.is_dir() => Err(Refusal(format!(
+            "acme.export-dir: {} is not a directory; create it, and make {} its owner",
+            quoted(&missing),
+            Account::current().name
+        ))),
+        other => Ok(other),
+    }
 }
 
 /// Rejects the default server. After a later `pico login`, a restart would otherwise move the
