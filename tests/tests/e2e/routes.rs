@@ -128,6 +128,7 @@ fn invalid_route_flag_is_an_error(on: &'static Runtime) {
         ("--route=/a/../b=8000", "whole segments"),
         ("--route=/users/:id=8000", "parameters"),
         ("--route=/api=http://localhost:8000/v1", "without a path"),
+        ("--route=/api=8000/", "without a slash"),
         ("--route=/a=1,/b=2", "repeat the flag"),
         ("--route=/a=1,strip-prefx", "did you mean strip-prefix"),
         ("--route=/a=1,tls.insecure-skip-verify", "https://"),

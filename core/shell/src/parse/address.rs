@@ -11,6 +11,9 @@ pub(crate) fn format_host_port(host: &str, port: u16) -> String {
 /// the service uses TLS.
 pub(crate) fn service(addr: &str) -> Result<(Service, bool), String> {
     let port = addr.strip_prefix(':').unwrap_or(addr);
+    if let Some((port, _)) = port.split_once('/').filter(|(it, _)| it.parse::<u16>().is_ok()) {
+        return Err(format!("expected a port without a slash or a path, such as {port}"));
+    }
     let ((host, port), tls) = if !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit())
     {
         let port = port.parse::<u16>().ok().filter(|port| *port > 0);
