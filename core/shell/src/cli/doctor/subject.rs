@@ -5,6 +5,7 @@ use crate::cli::admin_target::AdminTarget;
 use crate::cli::local_node::LocalNode;
 use crate::cli::token::issue_token;
 use crate::config::{Profile, Refusal, Selection};
+use crate::log;
 use crate::run::Failure;
 use crate::transport::tls::ClientTls;
 use clap::ArgMatches;
@@ -45,6 +46,12 @@ impl Subject {
             other => other,
         };
         if let Some((name, profile)) = selection.load().map_err(Refusal)? {
+            if let Err(Refusal(why)) = &found {
+                log::write_stderr(&format!(
+                    "warning: checking a profile, because the configuration file on this machine \
+                     is not valid for a server:\n{why}"
+                ));
+            }
             return Ok(Self { profile, view: View::Profile(name), tls: ClientTls::default() });
         }
         Self::of_node(found?.ok_or_else(|| Refusal(NOTHING.into()))?)
