@@ -4,7 +4,6 @@ use super::host_rewrite::{bare, split_url};
 use crate::endpoints::prefix::PathPrefix;
 use crate::head::{RequestHead, ResponseHead};
 use crate::http1::rules::is;
-use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 /// The mapping between the paths that the client uses and those of the service.
