@@ -4,8 +4,8 @@
 //! [`EndpointRule`]: super::EndpointRule
 
 use super::{EndpointRules, PathPattern, managed, path_of, paths};
-use crate::head::RequestHead;
-use crate::http1::rules::is_override_header;
+use crate::head::{Fields, RequestHead};
+use crate::http1::rules::{self, is_override_header};
 use crate::login::AllowList;
 use crate::routing::EndpointId;
 use alloc::collections::BTreeMap;
@@ -81,4 +81,14 @@ pub(crate) fn is_preflight(head: &RequestHead) -> bool {
         && !has("transfer-encoding")
         && !has("upgrade")
         && head.fields.all("content-length").all(|length| length == b"0")
+}
+
+/// Removes all but the CORS headers from the response to a preflight. Many services answer
+/// `OPTIONS` like `GET`, and the client has presented no credentials.
+pub(crate) fn strip_preflight_response(fields: &mut Fields) {
+    const CORS: &[u8] = b"access-control-";
+    fields.retain(|name, _| {
+        name.get(..CORS.len()).is_some_and(|start| start.eq_ignore_ascii_case(CORS))
+            || [&b"allow"[..], b"date", b"vary"].iter().any(|kept| rules::is(name, kept))
+    });
 }

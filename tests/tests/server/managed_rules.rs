@@ -87,6 +87,23 @@ fn public_path_receives_neither_the_password_nor_override_headers() {
 }
 
 #[test]
+fn exempt_preflight_receives_only_the_cors_headers() {
+    let rig = &mut node(0);
+    let mut agent = Agent::online(rig, 0, "a");
+    ok(rig, "PUT /rules/a", r#"{"users": {"ann": "secret"}, "cors-preflight": true}"#);
+    let headers = "host: a.x\r\norigin: https://b.x\r\naccess-control-request-method: PUT\r\n";
+    let client = rig.ask(1, &format!("OPTIONS / HTTP/1.1\r\n{headers}\r\n"));
+    let (stream, _) = agent.called(rig);
+    let fields = [("access-control-allow-origin", "*"), ("etag", "1"), ("content-length", "6")];
+    agent.respond(rig, stream, &fields, false);
+    let response = rig.text(client).to_ascii_lowercase();
+    assert!(response.contains("access-control-allow-origin") && !response.contains("etag"));
+    assert!(response.contains("content-length: 0\r\n"), "{response}");
+    rig.receive(client, get("a.x").as_bytes());
+    assert_eq!(status(rig, client), 401);
+}
+
+#[test]
 fn file_takes_precedence_and_its_reload_keeps_the_managed_rules() {
     let rig = &mut node(0);
     ok(rig, "PUT /rules/web", CLOSED);

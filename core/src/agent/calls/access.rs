@@ -124,16 +124,6 @@ fn admit_preflight(rule: Option<&EndpointRule>, head: &mut RequestHead) -> Resul
     Ok(())
 }
 
-/// Removes all but the CORS headers from the response to a preflight. Many services answer
-/// `OPTIONS` like `GET`, and the client has presented no credentials.
-pub(super) fn strip_preflight_response(fields: &mut Fields) {
-    const CORS: &[u8] = b"access-control-";
-    fields.retain(|name, _| {
-        name.get(..CORS.len()).is_some_and(|start| start.eq_ignore_ascii_case(CORS))
-            || [&b"allow"[..], b"date", b"vary"].iter().any(|kept| rules::is(name, kept))
-    });
-}
-
 /// Returns the listed user whom the entry node has verified, and names that user to the service.
 /// A refusal is marked, so that the node can start a login or show the denied account.
 fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Denial> {

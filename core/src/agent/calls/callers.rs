@@ -15,6 +15,7 @@ use crate::agent::message::Message;
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
 use crate::call::{self, Record, Response};
+use crate::endpoints::authentication::strip_preflight_response;
 use crate::endpoints::passwords::{PasswordCheck, Progress};
 use crate::endpoints::{Refused, basic_challenge};
 use crate::head::{Fields, RequestHead, ResponseHead};
@@ -307,7 +308,7 @@ impl<'a> Callers<'a> {
                 }
             }
             Some(Visitor::Preflight) => {
-                access::strip_preflight_response(&mut head.fields);
+                strip_preflight_response(&mut head.fields);
                 if !(interim || end) {
                     self.send_headers(id, Word::Response { head, end: true });
                     self.discard_body(id);

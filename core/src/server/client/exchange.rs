@@ -4,6 +4,7 @@ mod api;
 mod checks;
 mod errors;
 mod login;
+mod preflight;
 mod tcp;
 mod tls_permission;
 mod tokens;
@@ -41,6 +42,7 @@ pub(super) use tokens::PresentedToken;
 /// therefore [poll](Self::poll) this exchange until the queue is empty before it passes input to
 /// another exchange.
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Exchange {
     call: Option<Box<Call>>,
     /// The serial number of the latest call or check. A retry gets the next number.
@@ -52,6 +54,8 @@ pub(super) struct Exchange {
     /// Whether a gRPC response is in progress and, if interrupted, can be ended with a
     /// `grpc-status` trailer instead of a reset.
     can_end_with_status: bool,
+    /// Whether the request is a CORS preflight that needs no credentials.
+    is_exempt_preflight: bool,
     /// Whether an error response is an HTML page.
     page: Page,
     /// What the response must declare in `Vary`.
@@ -209,6 +213,8 @@ impl Exchange {
         self.open(client, end, upgrade, record);
         self.describe(endpoint.as_ref().ok().filter(|id| id.is_public()).cloned(), head.target());
         (self.vary, self.page) = (vary, page);
+        self.is_exempt_preflight = head.method == Method::OPTIONS
+            && endpoint.as_ref().is_ok_and(|id| preflight::is_exempt(client, id, &head));
         let (mut next, reuse) = match (client.admission.request(endpoint), counted) {
             (Err(Reason::QuotaExceeded), _) => {
                 self.mark_over_quota(client, Quota::ClientConnections);
@@ -311,7 +317,7 @@ impl Exchange {
     /// Creates and counts the call for a new request, which may be malformed.
     fn open(&mut self, client: &mut Client, end: bool, upgrade: bool, mut record: Record) {
         record.http2 = self.http2;
-        self.vary = Vary::Nothing;
+        (self.vary, self.is_exempt_preflight) = (Vary::Nothing, false);
         let limits = &client.settings.limits;
         let caller = Caller::Client(limits.response_timeout);
         self.call = Some(Box::new(Call::new(caller, end, upgrade, limits.replay_bytes, record)));
@@ -373,7 +379,9 @@ impl Exchange {
     ) {
         if let Word::Response { head, .. } = &mut word
             && serial == self.serial
-            && (client.admission.snapshot.login.is_some() && self.intercept_response(client, head)
+            && (self.is_exempt_preflight && self.answer_preflight(client, head)
+                || client.admission.snapshot.login.is_some()
+                    && self.intercept_response(client, head)
                 || self.replace_agent_error(client, head))
         {
             return;
