@@ -69,7 +69,7 @@ fn login_rule_needs_an_allow_list_and_can_have_public_paths(on: &Runtime) {
     let rule = "- {endpoint: a, access: login, allow: '*@x.org', public-paths: /hook}\n";
     let server = Server::start(on, &["--proxy.endpoints-file", &folder.write("rules", rule)]);
     assert_eq!(server.client().call("GET", "/hook", "a", "").code(), "no_upstream");
-    assert_eq!(server.client().call("GET", "/", "a", "").status, 401);
+    assert_eq!(server.client().call("GET", "/", "a", "").status, 403, "there is no provider");
 }
 
 fn rules_restrict_methods_paths_networks_and_authentication(on: &Runtime) {

@@ -162,6 +162,8 @@ fn view(tx: &Transaction<'_>, key: &str, entry: Entry<Rule>) -> Result<api::Rule
     let rule = entry.object.ok_or_else(|| missing(key))?;
     let overridden = tx.node.snapshot.rules.covers(key);
     common.warnings.extend(overridden.then(|| OVERRIDDEN.into()));
+    let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
+    common.warnings.extend(lacks_provider.then(|| NO_PROVIDER.into()));
     common.warnings.extend(rule.conflict.then(|| CONFLICT.into()));
     Ok(api::Rule {
         endpoint: key.into(),
@@ -181,5 +183,6 @@ fn view(tx: &Transaction<'_>, key: &str, entry: Entry<Rule>) -> Result<api::Rule
 
 const OVERRIDDEN: &str =
     "this rule has no effect, because a rule in the server's endpoints file takes precedence";
+const NO_PROVIDER: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";
 const CONFLICT: &str = "this rule was changed on two nodes at the same time, and now allows only \
     what both versions allow; set it again";

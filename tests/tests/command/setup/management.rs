@@ -83,6 +83,7 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     let rule = host.json("rule set acme-api --unset public-paths");
     let keys = ["access", "allow", "public-paths", "cors-preflight"].map(|key| &rule[key]);
     assert_eq!(json!(keys), json!(["login", ["*@x.org", "group:ops"], null, true]));
+    assert!(rule["warnings"][0].as_str().is_some_and(|text| text.contains("login.issuer")));
     assert!(host.json("rule set acme-api --unset allow")["access"].is_null());
 }
 
