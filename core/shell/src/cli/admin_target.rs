@@ -4,7 +4,8 @@ use super::local_node::{self, LocalNode};
 use super::token::issue_token;
 use crate::auth::has_audience;
 use crate::auth::token::{self, ADMIN};
-use crate::config::{Profile, Refusal, Selection};
+use crate::config::{Profile, Refusal, Selection, has_server_file};
+use crate::log;
 use crate::parse::address::split_tls;
 use crate::transport::tls::ClientTls;
 use clap::{Arg, ArgMatches};
@@ -94,7 +95,7 @@ impl AdminTarget {
         };
         if !is_explicit
             && !has_token
-            && let Ok(Some(node)) = LocalNode::discover()
+            && let Ok(Some(node)) = LocalNode::discover().inspect_err(warn_if_ignored)
             && is_usable(&node)
         {
             return Self::of_node(&node, false);
@@ -153,6 +154,13 @@ impl AdminTarget {
             tls: ClientTls { root_cas: profile.root_cas.clone(), ..ClientTls::default() },
             source: Source::Tenant(name.into(), Box::new(profile.clone())),
         })
+    }
+}
+
+/// Reports an invalid `pico.yaml`, because the command then continues with other credentials.
+fn warn_if_ignored(Refusal(why): &Refusal) {
+    if has_server_file() {
+        log::write_stderr(&format!("warning: ignoring the configuration: {}", log::escape(why)));
     }
 }
 

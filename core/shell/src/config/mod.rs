@@ -45,7 +45,7 @@ pub(crate) use reference::reference;
 pub(crate) use server::Acme;
 pub use server::Server;
 #[cfg(feature = "cli")]
-pub(crate) use server::discovery::{FILE_NAME, SYSTEM_DIRECTORY, server_sources};
+pub(crate) use server::discovery::{FILE_NAME, SYSTEM_DIRECTORY, has_server_file, server_sources};
 pub(crate) use value::{count, long_duration, networks, positive, size};
 pub(crate) use warning::Warning;
 pub(crate) use {

@@ -104,9 +104,10 @@ fn working_setup_passes_on_the_server_and_on_the_client(on: &'static Runtime) {
     host.run("revoke subject alice").ok();
     fails(&doctor(&laptop, dns), "Tunnel", "new invite");
 
-    fs::write(laptop.path("pico.yaml"), "proxy.bind-adr: :80\n").unwrap();
-    let run = doctor(&laptop, dns);
-    assert!(run.err.contains("proxy.bind-adr"), "an invalid file must be reported: {run:?}");
+    // A profile must not hide an error in the server's file.
+    fs::write(laptop.path("pico.yaml"), "login.clientid: pico\n").expect("the file is written");
+    doctor(&laptop, dns).refused("login.client-id");
+    assert!(laptop.run("status").err.contains("login.client-id"));
 }
 
 fn first_missing_dns_record_is_reported(on: &'static Runtime) {

@@ -43,6 +43,7 @@ impl Subject {
         let is_set_up = |node: &LocalNode| node.public_url().is_some();
         let found = match found {
             Ok(Some(node)) if is_set_up(&node) => return Self::of_node(node),
+            Err(invalid) if crate::config::has_server_file() => return Err(invalid.into()),
             other => other,
         };
         if let Some((name, profile)) = selection.load().map_err(Refusal)? {

@@ -16,7 +16,7 @@ pub(crate) fn server_sources(matches: &ArgMatches) -> Result<Sources, Refusal> {
     let system = Path::new(SYSTEM_DIRECTORY).join(FILE_NAME);
     // A broken link is an error, and not a reason to use the defaults.
     let path = Path::new(FILE_NAME);
-    if path.is_file() && is_for_server() || path.is_symlink() && !path.exists() {
+    if has_server_file() || path.is_symlink() && !path.exists() {
         #[cfg(unix)]
         check_owner()?;
         sources.file = Some(FILE_NAME.into());
@@ -26,6 +26,11 @@ pub(crate) fn server_sources(matches: &ArgMatches) -> Result<Sources, Refusal> {
         sources.warnings.push(format!("{system} is not used; to use it, pass --config {system}"));
     }
     Ok(sources)
+}
+
+/// Returns whether the working directory has a file that `pico server` would read.
+pub(crate) fn has_server_file() -> bool {
+    Path::new(FILE_NAME).is_file() && is_for_server()
 }
 
 /// Returns `false` if the file is only for another command. A stray key, such as `listeners`, must
