@@ -268,6 +268,7 @@ fn invalid_commands_install_nothing(on: &'static Runtime) {
         ("http 3000 --profile other", "no profile"),
         ("http 3000 --basic-auth a:b --basic-auth c:d", "users-file"),
         ("http 3000 --connect.token-file /dev/stdin", "pipe"),
+        ("http 3000 --private", "--allow"),
         ("http 3000 --service-name a/b", "service name"),
         ("http 3000 --env UNSET", "--env"),
         ("http 3000 --run-as nobody", "--run-as"),

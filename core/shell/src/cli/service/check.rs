@@ -119,6 +119,11 @@ fn agent(name: &str, form: Form, matches: &ArgMatches) -> Result<(Vec<Setting>, 
     let (_, settings) = Agent::load(AGENT_KEYS.sources(matches), false)?;
     require_server(&settings, "connect.url")?;
     let (agent, _) = expose::settings(name, form, matches)?;
+    if agent.gates.has_links() {
+        let why = "a service cannot have a private link, which would appear in the system's log and \
+            change at each restart; use --allow or --basic-auth instead";
+        return Err(Refusal(why.into()));
+    }
     Watch::of(matches)?;
     agent.warnings().iter().for_each(Warning::print);
     let profile = agent.login.map(|login| login.name);
