@@ -64,7 +64,7 @@ pub enum Reason {
     #[error("a valid token, or a username and password, is required")]
     Unauthenticated,
     /// The token does not grant access to the endpoint, or the client's IP address is not allowed.
-    #[error("access to this endpoint is denied for this token or IP address")]
+    #[error("access to this endpoint is denied for this token, account, link or IP address")]
     Forbidden,
     /// The peer sent a well-formed frame that is not allowed in the current state.
     #[error("the peer sent a frame that is not allowed in this state")]
