@@ -34,7 +34,7 @@ impl Visitor {
             let response = self.get(node, &url);
             match response.head.get("location") {
                 Some(path) if path.starts_with('/') => {
-                    url = format!("https://{}{path}", split(&url).0)
+                    url = format!("https://{}{path}", split(&url).0);
                 }
                 Some(location) => url = location.into(),
                 None => return response,

@@ -70,7 +70,7 @@ impl Ca {
     fn verifier(&self) -> Verifier {
         let mut roots = RootCertStore::empty();
         pair::trust(&mut roots, &self.0).unwrap();
-        Verifier::new(provider(), roots, Vec::new(), None).unwrap()
+        Verifier::new(provider(), roots, None, Vec::new(), None).unwrap()
     }
 }
 
