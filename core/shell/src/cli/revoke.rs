@@ -178,10 +178,17 @@ impl<'a> Target<'a> {
                 "no such file exists, so the argument was used as a token ID; check the path".into()
             }
             ("token", _) => format!("if you meant a user, run pico revoke subject {subject}"),
+            ("subject", _)
+                if ["*@", "group:", "user:"].iter().any(|it| self.name.starts_with(it)) =>
+            {
+                "entries of an allow list revoke nothing; name one address or subject, or change \
+                 the list"
+                    .into()
+            }
             ("subject", Some(_)) => {
                 format!(
-                    "that is expected for a browser login; if that is the name of a profile, run \
-                     pico revoke subject {subject}"
+                    "any browser sessions with this address have ended; if you meant the profile of \
+                     an invited user instead, its subject is {subject}"
                 )
             }
             _ => "check the name with pico status tunnels".into(),

@@ -84,7 +84,8 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     let keys = ["access", "allow", "public-paths", "cors-preflight"].map(|key| &rule[key]);
     assert_eq!(json!(keys), json!(["login", ["*@x.org", "group:ops"], null, true]));
     assert!(rule["warnings"][0].as_str().is_some_and(|text| text.contains("login.issuer")));
-    assert!(host.json("rule set acme-api --unset allow")["access"].is_null());
+    assert!(host.run("rule set acme-api --unset allow").err.contains("is public"));
+    assert!(host.json("rule show acme-api")["access"].is_null());
 }
 
 fn invite_has_a_credential_only_if_the_node_can_store_one(on: &'static Runtime) {

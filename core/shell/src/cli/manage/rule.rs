@@ -91,6 +91,7 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     // Editing the JSON keeps the restrictions that only a later version of Pico knows.
     let mut body = current.unwrap_or_else(|| json!({}));
     let mut rule: Rule = parse(&body)?;
+    let had_users = matches!(rule.access, Some(AccessMode::Basic | AccessMode::Login));
     edit(&mut rule, matches)?;
     if let Some(fields) = body.as_object_mut() {
         let edited = json!(rule);
@@ -98,6 +99,12 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
         fields.extend(KEYS.iter().filter_map(|&key| Some((key.into(), edited.get(key)?.clone()))));
     }
     output::show::<Rule>(matches, &replace(session, &path(name), body["etag"].as_str(), &body)?)?;
+    if had_users && rule.access.is_none() {
+        warn(&format!(
+            "{name} no longer requires a password or a login, and is public unless the server \
+             requires tokens"
+        ));
+    }
     if hides_shared {
         warn(&format!(
             "the rule for {shared} no longer applies to {name}; repeat its restrictions in this \
