@@ -267,7 +267,8 @@ pub(crate) fn bindings(fields: &Fields, site: &Site) -> Vec<Binding> {
 pub(crate) fn log_out(site: &Site) -> Reply {
     let mut reply = answer::ok(b"text/html; charset=utf-8", include_bytes!("logged_out.html"));
     reply.0.fields.push(b"cache-control", b"no-store");
-    for cookie in [Cookie::Session, Cookie::Binding] {
+    // curl 7.88 applies only the last deletion in a response.
+    for cookie in [Cookie::Binding, Cookie::Session] {
         cookie.set(&mut reply.0.fields, site.is_secure(), "", 0);
     }
     reply
