@@ -1674,27 +1674,27 @@
 
 # Browser login
 - name: session-opens-every-site
-  file: core/src/login/site.rs
+  file: core/src/server/login/site.rs
   find: 'format!("{purpose} {} {}", self.origin, self.endpoint)'
   replace: 'format!("{purpose} {}", self.is_secure())'
   killed-by: { tests: [server::login, simulator::login] }
 - name: ticket-is-sent-to-the-host-of-another-endpoint
-  file: core/src/login/site.rs
+  file: core/src/server/login/site.rs
   find: is_plain && owner == *endpoint
   replace: is_plain || owner == *endpoint
   killed-by: { tests: [server::login] }
 - name: ticket-works-in-any-browser
-  file: core/src/login/flow.rs
+  file: core/src/server/login/flow.rs
   find: other[..].ct_eq(&binding[..])
   replace: other[..0].ct_eq(&binding[..0])
   killed-by: { tests: [server::login, simulator::login] }
 - name: session-never-expires
-  file: core/src/login/session.rs
+  file: core/src/server/login/session.rs
   find: now.saturating_sub(self.issued)
   replace: self.issued.saturating_sub(now)
   killed-by: { tests: [server::login, simulator::login] }
 - name: sibling-host-uses-the-session
-  file: core/src/login/site.rs
+  file: core/src/server/login/site.rs
   find: '!head.fields.all("origin").all(is_own)'
   replace: '!head.fields.all("origin").all(|it| is_own(it) || !it.is_empty())'
   killed-by: { tests: [server::login] }

@@ -3,7 +3,7 @@
 //! Events complement [notes](crate::note::Note). The set of notes is fixed, while any release can
 //! add events and their fields.
 
-pub use crate::agent::gate::PrivateLink;
+pub use crate::private_link::PrivateLink;
 pub use crate::protection::Restriction;
 pub use crate::routing::availability::AgentState;
 pub use crate::routing::outliers::EjectionCause;

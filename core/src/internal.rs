@@ -23,7 +23,7 @@ pub mod admin {
 /// The state machine of an agent, with all features, and its options and messages.
 pub mod agent {
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client, accept_http};
-    pub use crate::agent::gate::{Gate, PrivateLink};
+    pub use crate::agent::gate::Gate;
     pub use crate::agent::health::options::{HealthCheck, HealthProbe};
     pub use crate::agent::in_process::InProcess;
     pub use crate::agent::machine::Agent;
@@ -34,6 +34,7 @@ pub mod agent {
     };
     pub use crate::agent::status::{Outcomes, Status};
     pub use crate::endpoints::prefix::PathPrefix;
+    pub use crate::private_link::PrivateLink;
     pub use crate::protection::{AccessReport, LOGIN_UNSUPPORTED};
 }
 
@@ -111,9 +112,9 @@ pub mod index {
 
 /// Browser login.
 pub mod login {
-    pub use crate::login::{
-        AllowList, Failure, Identity, Keys, Provider, Redemption, SECRET_MIN, Settings,
-        callback_url,
+    pub use crate::login::{AllowList, Identity};
+    pub use crate::server::login::{
+        Failure, Keys, Provider, Redemption, SECRET_MIN, Settings, callback_url,
     };
 }
 

@@ -328,6 +328,7 @@ pub mod machine;
 mod management;
 pub mod note;
 pub mod outbox;
+mod private_link;
 mod protection;
 mod proxy_protocol;
 pub mod quotas;

@@ -1,7 +1,7 @@
 //! The listeners of an agent, each of which maps an endpoint to local services.
 
 use super::backends::{Backend, BackendKey, BackendKeys, OUTLIVES};
-use super::gate::{Gate, PrivateLink};
+use super::gate::Gate;
 use super::io::Io;
 use super::message::ListenerId;
 use super::options::{ListenerOptions, RouteOptions, TcpOptions};
@@ -13,6 +13,7 @@ use crate::host::Fault;
 use crate::http1::Defect;
 use crate::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::note::Note;
+use crate::private_link::PrivateLink;
 use crate::routing::EndpointId;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

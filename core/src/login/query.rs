@@ -4,7 +4,7 @@ use alloc::string::String;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
 /// Encodes parameters whose names need no escaping.
-pub(super) fn encode<'a>(parameters: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
+pub(crate) fn encode<'a>(parameters: impl IntoIterator<Item = (&'a str, &'a str)>) -> String {
     let mut query = String::new();
     for (name, value) in parameters {
         query.extend([if query.is_empty() { "" } else { "&" }, name, "="]);
@@ -14,7 +14,7 @@ pub(super) fn encode<'a>(parameters: impl IntoIterator<Item = (&'a str, &'a str)
 }
 
 /// Iterates over the values of a parameter. A value that is not UTF-8 is skipped.
-pub(super) fn all(query: &[u8], name: &str) -> impl Iterator<Item = String> {
+pub(crate) fn all(query: &[u8], name: &str) -> impl Iterator<Item = String> {
     query.split(|byte| *byte == b'&').filter_map(move |pair| {
         let value = pair.strip_prefix(name.as_bytes())?.strip_prefix(b"=")?;
         Some(percent_decode(value).decode_utf8().ok()?.into_owned())
@@ -22,7 +22,7 @@ pub(super) fn all(query: &[u8], name: &str) -> impl Iterator<Item = String> {
 }
 
 /// Returns the value of a parameter, or `None` if it is missing or repeated.
-pub(super) fn only(query: &[u8], name: &str) -> Option<String> {
+pub(crate) fn only(query: &[u8], name: &str) -> Option<String> {
     let mut values = all(query, name);
     values.next().filter(|_| values.next().is_none())
 }

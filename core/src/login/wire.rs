@@ -76,7 +76,7 @@ fn escape(text: &str) -> String {
 /// The header of the announcement and of the mark.
 const LOGIN: &str = "x-pico-login";
 /// The maximum number of groups in a mark.
-pub(super) const GROUPS_MAX: usize = 64;
+pub(crate) const GROUPS_MAX: usize = 64;
 /// The last two are not set by Pico, but services behind other login proxies trust them too.
 const FORWARDED: [&[u8]; 5] = [
     b"x-forwarded-user",

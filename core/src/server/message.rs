@@ -16,7 +16,7 @@ use crate::history::Delivery;
 use crate::host::recipient::Recipient;
 use crate::host::{Action, Address, Port};
 use crate::id::{AskId, Boot, ConnId, WorkerId};
-use crate::login;
+use crate::login::Identity;
 use crate::management::Registry;
 use crate::protection::{AccessReport, Protection};
 use crate::quotas::{Ruling, Usage};
@@ -24,6 +24,7 @@ use crate::reason::Reason;
 use crate::records::{Batch, Record};
 use crate::routing::{AgentState, Change, Ejection, EndpointId, Peers, Place, Routes, Tried};
 use crate::rpc::Word;
+use crate::server::login;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -306,7 +307,7 @@ pub enum ToWorker {
     /// The response to a [`ToDriver::CheckPassword`] of any worker.
     PasswordChecked(PasswordResult),
     /// The response to the [`ToDriver::RedeemCode`] with this ID.
-    CodeRedeemed(u64, Box<Result<login::Identity, login::Failure>>),
+    CodeRedeemed(u64, Box<Result<Identity, login::Failure>>),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
     /// The new configuration.

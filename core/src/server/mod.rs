@@ -26,6 +26,7 @@ mod connection;
 mod counts;
 pub(crate) mod domains;
 pub(crate) mod error_page;
+pub(crate) mod login;
 pub(crate) mod management;
 pub(crate) mod message;
 pub(crate) mod node;

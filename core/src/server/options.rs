@@ -27,7 +27,7 @@ pub struct Options {
     /// The initial template of the error pages for browsers.
     pub error_page: ErrorPage,
     /// The initial settings for browser login, if the node has a provider.
-    pub login: Option<Arc<crate::login::Settings>>,
+    pub login: Option<Arc<crate::server::login::Settings>>,
     /// Writes the invites of new credentials.
     pub invites: Option<Arc<dyn InviteWriter>>,
     /// The host names that the admin port accepts besides IP addresses and `localhost`, without

@@ -30,7 +30,7 @@ pub struct Snapshot {
     /// The template of the error pages for browsers.
     pub error_page: ErrorPage,
     /// The settings for browser login, if the node has a provider.
-    pub login: Option<Arc<crate::login::Settings>>,
+    pub login: Option<Arc<crate::server::login::Settings>>,
 }
 
 impl Snapshot {

@@ -1,10 +1,10 @@
 //! Checks requests against a listener's private link (`spec/private-links.md`).
 
 use super::access::Denial;
-use crate::agent::gate::PrivateLink;
 use crate::call::text;
 use crate::head::{Fields, RequestHead};
 use crate::http1::rules;
+use crate::private_link::PrivateLink;
 use crate::reason::Reason;
 use crate::server::answer;
 use crate::server::error_page::{ErrorPage, is_navigation};

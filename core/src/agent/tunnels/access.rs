@@ -1,10 +1,11 @@
 //! Combines a listener's own restrictions with the reports of its nodes (`spec/precedence.md`).
 
-use crate::agent::gate::{Gate, PrivateLink};
+use crate::agent::gate::Gate;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::event::ListenerAccess;
 use crate::id::{Boot, ConnId};
+use crate::private_link::PrivateLink;
 use crate::protection::{AccessReport, NODES_MAX, Protection, Restriction};
 use crate::time::Instant;
 use alloc::boxed::Box;

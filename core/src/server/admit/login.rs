@@ -2,12 +2,15 @@
 
 use super::Admission;
 use crate::head::RequestHead;
-use crate::login::flow::{self, CALLBACK_PATH, FINISH_PATH, LOGIN_PATH, LOGOUT_PATH, Start};
-use crate::login::session::Session;
-use crate::login::site::{Site, can_redirect};
-use crate::login::{Error, KeyId, cookie};
+use crate::login::cookie;
 use crate::routing::{EndpointId, PublicUrl, host_name, host_of};
 use crate::server::check::LoginStep;
+use crate::server::login::flow::{
+    self, CALLBACK_PATH, FINISH_PATH, LOGIN_PATH, LOGOUT_PATH, Start,
+};
+use crate::server::login::session::Session;
+use crate::server::login::site::{Site, can_redirect};
+use crate::server::login::{Error, KeyId};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 

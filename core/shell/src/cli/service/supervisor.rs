@@ -24,7 +24,7 @@ struct Log {
 
 /// Runs the service in `directory` until its command exits. A signal makes the command drain.
 #[cfg(not(windows))]
-pub(super) fn run<P: crate::Platform>(directory: &Path) -> io::Result<()> {
+pub(super) fn run<P: crate::sys::platform::Platform>(directory: &Path) -> io::Result<()> {
     let (supervisor, input) = Supervisor::start(&ServiceDirectory(directory.into()))?;
     spawn("pico-signals", move || {
         let _ = P::block_on(crate::driver::process::signal::<P>());

@@ -7,7 +7,6 @@ use crate::auth::Token;
 use crate::call::Record;
 use crate::head::RequestHead;
 use crate::host::Port;
-use crate::login::flow::Outcome;
 use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::admin::Intake;
@@ -16,6 +15,7 @@ use crate::server::answer::Reply;
 use crate::server::check::{Check, Decision, LoginStep, TENANT_RATE};
 use crate::server::client::Client;
 use crate::server::connection::{Action, Admitted};
+use crate::server::login::flow::Outcome;
 use alloc::boxed::Box;
 use core::net::IpAddr;
 

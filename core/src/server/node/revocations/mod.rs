@@ -105,7 +105,7 @@ impl Revocations {
     pub(super) fn new(
         workers: u16,
         token_ports: Vec<Port>,
-        login: Option<&crate::login::Settings>,
+        login: Option<&crate::server::login::Settings>,
     ) -> Self {
         let login_issuer = login.map(|login| RevokedName::new(&login.issuer));
         Self {

@@ -1,6 +1,7 @@
 //! Why a request gets neither access nor the next step of a login.
 
-use super::{Failure, Identity};
+use super::Failure;
+use crate::login::Identity;
 use crate::reason::Reason;
 use alloc::string::String;
 use thiserror::Error;

@@ -1,8 +1,8 @@
 //! The exchange of an authorization code for an identity, which the driver performs.
 
-use super::Identity;
 use crate::host::Action;
 use crate::id::WorkerId;
+use crate::login::Identity;
 use crate::server::message::{Message, ToWorker};
 use alloc::boxed::Box;
 use alloc::string::String;

@@ -1,14 +1,15 @@
 //! The steps of a login: the authorization code flow with PKCE, and a ticket that carries its
 //! result from the callback's host to the endpoint's host.
 
-use super::cookie::Cookie;
 use super::keys::random;
 use super::session::{AgentGroups, Session, string};
 use super::site::Site;
-use super::{AllowList, Error, Identity, Redemption, Settings, query};
+use super::{Error, Redemption, Settings};
 use crate::auth::index::Index;
 use crate::head::{Fields, RequestHead};
 use crate::id::WorkerId;
+use crate::login::cookie::Cookie;
+use crate::login::{AllowList, Identity, query};
 use crate::routing::PublicUrl;
 use crate::seed::Dice;
 use crate::server::answer::{self, Reply};

@@ -1,12 +1,13 @@
 //! The content of the session cookie.
 
-use super::cookie::Cookie;
 use super::keys::{KeyId, digest};
 use super::site::Site;
-use super::{AllowList, Identity, Keys, Settings};
+use super::{Keys, Settings};
 use crate::auth::index::Index;
 use crate::auth::{Revocation, Revoked, RevokedName};
 use crate::head::Fields;
+use crate::login::cookie::Cookie;
+use crate::login::{AllowList, Identity, wire};
 use crate::seed::Dice;
 use crate::varint::{self, Cursor};
 use alloc::string::String;
@@ -159,7 +160,7 @@ impl Session {
 
 impl AgentGroups {
     pub(crate) fn new(groups: &[String]) -> Self {
-        Self(groups.iter().take(super::wire::GROUPS_MAX).flat_map(|it| Self::hash(it)).collect())
+        Self(groups.iter().take(wire::GROUPS_MAX).flat_map(|it| Self::hash(it)).collect())
     }
 
     pub(crate) const fn is_empty(&self) -> bool {
