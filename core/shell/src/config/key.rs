@@ -177,7 +177,7 @@ mod tests {
             "REASON..." => vec!["shutdown"],
             "NAME" | "NAME..." | "DIR" | "FILE" | "FILE..." | "TOKEN" => vec!["other"],
             "KEY..." => vec!["c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U="],
-            "EMAIL" => vec!["me@example.com"],
+            "EMAIL" | "ACCOUNT..." => vec!["me@example.com"],
             "URL" => vec!["http://other:9"],
             "LEVEL" => vec!["error", "warn,process=debug"],
             words => words.split('|').collect(),

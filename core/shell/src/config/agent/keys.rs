@@ -257,7 +257,7 @@ const ACCESS: &[Key<Agent>] = &[
     Key {
         name: "service.access.link-lifetime",
         value: "DURATION",
-        default: "24h",
+        default: "(24h)",
         help: "Time after which the link of a private HTTP listener expires",
         set: |a, text| a.access.set("link-lifetime", text),
     },

@@ -61,7 +61,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
         set: |s, text| {
             let found = long_duration(text)?;
             if !(LIFETIME_MIN..=LIFETIME_MAX).contains(&found) {
-                return Err(format!("expected a duration from 1m to 30d, not {text:?}"));
+                return Err(format!("expected a duration from 5s to 30d, not {text:?}"));
             }
             s.login_keys.session_lifetime = found;
             Ok(())
@@ -242,5 +242,6 @@ fn word(text: &str) -> Result<String, String> {
 }
 
 const ENTRA_ID: &str = "https://login.microsoftonline.com/";
-const LIFETIME_MIN: Duration = Duration::from_mins(1);
+/// A shorter session could expire before the browser has returned to its page.
+const LIFETIME_MIN: Duration = Duration::from_secs(5);
 const LIFETIME_MAX: Duration = Duration::from_hours(30 * 24);
