@@ -65,6 +65,22 @@ func TestInvalidInviteIsRejectedWithoutBeingRepeated(t *testing.T) {
 	matches(t, checkEndpoint(invite, false), ErrConfig)
 }
 
+// FuzzInvite also encodes its arguments as fields, because the fuzzer cannot guess a checksum.
+func FuzzInvite(f *testing.F) {
+	f.Add(encodeInvite(inviteURL, "\x02token"), byte(tagProxyURL), "http://pico.test")
+	f.Add("", byte(99), "unknown field")
+	f.Fuzz(func(t *testing.T, text string, tag byte, value string) {
+		invite := encodeInvite(string([]byte{tag})+value[:min(len(value), 1<<15)], inviteURL, "\x02token", "\x06admin")
+		if tag > tagAdminToken {
+			_, err := unwrapInvite(invite)
+			check(t, err)
+		}
+		if token, err := unwrapInvite(invite + " " + text); err == nil {
+			equal(t, token, "token")
+		}
+	})
+}
+
 func TestEveryTokenSourceTakesAnInvite(t *testing.T) {
 	t.Parallel()
 	n, token := startNode(t, requireTokens(t)), signToken("user", time.Hour)
