@@ -173,6 +173,10 @@ impl History {
         let (now, second) = (self.now(), wall.as_unix() * 1_000);
         let elapsed = now.unix - self.epoch;
         self.epoch = now.unix.clamp(second, second + 999).saturating_sub(elapsed);
+        if second > now.unix + millis(self.sweep_interval()) {
+            // The clock has jumped past a sweep. Other nodes already ignore what has expired.
+            self.nodes.expire(self.store.oldest(self.now()));
+        }
     }
 
     fn observe(&mut self, observation: Observation) {
