@@ -31,6 +31,9 @@ pub(super) struct Heartbeat {
     pub(super) idle: u8,
     /// Whether the tunnel has outlived a heartbeat timeout, and so accepts no new calls.
     pub(super) retired: bool,
+    /// How many more pongs must arrive to show that the peer has received the last bytes of the
+    /// sessions that have ended on this side.
+    pub(super) pongs_needed: u8,
 }
 
 impl<T: Copy> Machine<T> {
@@ -65,9 +68,11 @@ impl<T: Copy> Machine<T> {
         self.ours.default_heartbeat && self.theirs.default_heartbeat
     }
 
-    /// Returns `true` if the tunnel carries an established TCP connection or an upgraded call.
+    /// Returns `true` if the tunnel carries an established TCP connection or an upgraded call,
+    /// or if the end of a TCP connection may still be in transit.
     pub(crate) fn has_sessions(&self) -> bool {
-        self.streams.iter().any(|(_, stream)| stream.is_session())
+        self.heartbeat.pongs_needed > 0
+            || self.streams.iter().any(|(_, stream)| stream.is_session())
     }
 
     pub(crate) const fn is_retired(&self) -> bool {
@@ -76,7 +81,7 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` if the tunnel is retired, and has had no call for a whole heartbeat interval.
     pub(crate) const fn is_spent(&self) -> bool {
-        self.heartbeat.retired && self.heartbeat.idle > 1
+        self.heartbeat.retired && self.heartbeat.idle > 1 && self.heartbeat.pongs_needed == 0
     }
 
     /// Returns `true` if a tick at `now` would close the tunnel because the peer is silent.
@@ -123,7 +128,7 @@ impl<T: Copy> Machine<T> {
     /// Handles a ping from the peer. If this side dialed the tunnel and has no calls, it postpones
     /// its own next ping, because the peer's pings are enough to check liveness.
     pub(super) fn handle_ping(&mut self) {
-        if self.is_dialer() && self.streams.is_empty() {
+        if self.is_dialer() && self.streams.is_empty() && self.heartbeat.pongs_needed == 0 {
             self.count_idle();
             self.schedule_ping(if self.is_dormant() { 7 } else { 5 });
         }

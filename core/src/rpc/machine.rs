@@ -347,6 +347,10 @@ impl<T: Copy> Machine<T> {
     /// streams, and checks whether a drain is done.
     pub(super) fn remove(&mut self, id: StreamId) {
         let Some(stream) = self.streams.remove(id) else { return };
+        if stream.is_session() && stream.is_done() {
+            // An outstanding ping precedes the last bytes.
+            self.heartbeat.pongs_needed = 1 + u8::from(self.awaits_pong());
+        }
         self.sender.forget(id, &stream);
         self.grown -= stream.window.size() - self.ours.window;
         if self.is_local(id) {

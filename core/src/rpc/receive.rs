@@ -254,6 +254,7 @@ impl<T: Copy> Machine<T> {
             && let Some(sent) = self.heartbeat.ping_sent_at.take()
         {
             let rtt = self.clock.now().since(sent);
+            self.heartbeat.pongs_needed = self.heartbeat.pongs_needed.saturating_sub(1);
             self.heartbeat.rtt = Some(rtt);
             self.heartbeat.min_rtt =
                 Some(self.heartbeat.min_rtt.map_or(rtt, |least| least.min(rtt)));
