@@ -447,6 +447,22 @@ fn write_completes_only_when_the_socket_has_accepted_all_ciphertext() {
 }
 
 #[test]
+fn last_write_completes_only_when_the_socket_has_accepted_close_notify() {
+    let (mut one, two) = pair(&TLS13);
+    let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
+    let mut channel = Channel::new(origin, Wire::Tls(Box::new(two)));
+    let (mut socket, data) = (Slow::default(), outbox(&[7; 100]));
+    channel.finish();
+    let result = (0..1_000).find_map(|_| {
+        socket.takes = 1;
+        channel.write(&mut socket, Some(&data)).ok()
+    });
+    assert_eq!((result, socket.fin), (Some(100), true));
+    one.received(BytesMut::from(&socket.took[..]));
+    assert_eq!(heard(&mut one), [bytes(&[7; 100]), Event::End]);
+}
+
+#[test]
 fn encrypted_bytes_count_as_possibly_sent_unless_the_socket_accepted_none() {
     for (takes, seals, committed) in [(0, false, 0), (1, false, 1_000), (0, true, 1_000)] {
         let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());

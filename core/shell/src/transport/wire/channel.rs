@@ -294,7 +294,7 @@ impl Channel {
     ) -> Result<usize, Stop> {
         self.flush(socket)?;
         if self.sealed > 0 {
-            return Ok(mem::take(&mut self.sealed));
+            return self.take_sealed(socket, outbox.map_or(0, Outbox::len));
         }
         let Some(outbox) = outbox.filter(|outbox| !outbox.is_empty()) else {
             self.end(socket)?;
@@ -320,13 +320,23 @@ impl Channel {
             outbox.commit(self.sealed);
         }
         flushed?;
-        match mem::take(&mut self.sealed) {
+        match self.take_sealed(socket, outbox.len())? {
             // The TLS session has failed and can send nothing more. Report that now, or the writer
             // would wait forever.
             0 if broken => Err(Stop::Broken(Fault::Reset)),
             0 => Err(Stop::Pending),
             taken => Ok(taken),
         }
+    }
+
+    /// Returns the number of plaintext bytes whose records have been written, out of `unsent`. The
+    /// last bytes before a requested FIN also wait for the closing record, because the state
+    /// machine may close the connection as soon as they are reported.
+    fn take_sealed(&mut self, socket: &mut impl Socket, unsent: usize) -> Result<usize, Stop> {
+        if self.sealed == unsent {
+            self.end(socket)?;
+        }
+        Ok(mem::take(&mut self.sealed))
     }
 
     /// Requests a shutdown of the write side: [`write`](Self::write) sends the FIN after the last
