@@ -93,6 +93,36 @@ fn send_credit_is_granted_up_front_and_returned_as_data_is_consumed() {
 }
 
 #[test]
+fn large_window_returns_credit_after_256_kib() {
+    const BATCH: usize = 256 * 1024;
+    let mut pair = Pair::new(&Limits { window_bytes: 4 * BATCH, streams: 4, ..Limits::default() });
+    let stream = pair.open(D, 1, get(&[]), false);
+    for _ in 0..8 {
+        pair.say(D, stream, data(&vec![1; BATCH / 8], false));
+        pair.exchange();
+    }
+    pair.say(A, stream, Word::Credit(BATCH - 1));
+    assert!(!pair.acceptor.has_message());
+    pair.say(A, stream, Word::Credit(1));
+    assert!(pair.acceptor.has_message());
+}
+
+#[test]
+fn credit_that_arrives_while_data_is_queued_is_not_lost() {
+    let mut pair = Pair::new(&small());
+    let stream = pair.open(D, 1, get(&[]), false);
+    pair.say(D, stream, data(&[1; 64], false));
+    pair.exchange();
+    actions(&mut pair.dialer);
+    pair.dialer.handle(T0, Input::Room(0));
+    pair.say(D, stream, data(&[2; 64], false));
+    pair.say(A, stream, Word::Credit(64));
+    pair.exchange();
+    let credit = Action::Said { stream, tag: Some(1), word: Word::Credit(64) };
+    assert_eq!(actions(&mut pair.dialer), [credit]);
+}
+
+#[test]
 fn data_waits_for_write_capacity_and_streams_are_served_round_robin() {
     let mut pair = Pair::new(&Limits { frame_bytes: 2000, ..Limits::default() });
     pair.dialer.handle(T0, Input::Room(0));

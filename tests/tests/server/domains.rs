@@ -240,6 +240,10 @@ fn certificate_is_wanted_from_when_dns_leads_to_the_cluster_until_the_deletion()
         site.settle();
         assert_eq!(ok(&mut site.rig, GET, "")["status"], status, "{answer:?}");
         assert_eq!(site.wanted().len(), wanted, "{answer:?}");
+        // New rules make the ACME client reconsider all names.
+        site.send(ToNode::Rules(Arc::default()));
+        site.settle();
+        assert_eq!(site.wanted().len(), wanted, "{answer:?}");
     }
     for (not_after, status) in [(None, "failed"), (Some(UNIX + 9), "active"), (Some(1), "failed")] {
         let rows = vec![Row { name: HOST.into(), not_after, failures: 1, ..Row::default() }];

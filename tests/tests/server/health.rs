@@ -66,6 +66,24 @@ fn each_kind_of_server_error_ejects_an_upstream_and_client_errors_do_not() {
 }
 
 #[test]
+fn latest_refusal_is_avoided_for_one_second_if_all_services_were_unreachable() {
+    let mut c = two_agents();
+    let refusal = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    assert_eq!(calls(&mut c, 1, |_| refusal.clone()), [1, 1]);
+    c.pass(Duration::from_secs(1));
+    c.ask(0, 0, GET);
+    let agent = usize::from(c.idle(0));
+    let (stream, _) = c.called(agent);
+    c.say(agent, stream, refusal);
+    // The other agent keeps its calls open, so its service does not count as reachable yet.
+    c.asks(5, GET);
+    assert!(c.idle(agent));
+    c.pass(Duration::from_secs(1));
+    c.asks(5, GET);
+    assert!(!c.idle(agent));
+}
+
+#[test]
 fn a_service_that_hangs_until_its_clients_give_up_is_ejected() {
     let (mut c, mut hung) = (two_agents(), 0);
     for _ in 0..40 {

@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{Member, NodeId, Pace, State};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
-use pico_core::id::{AskId, Boot, ConnId};
+use pico_core::id::{AskId, Boot, ConnId, WorkerId};
 use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToWorker};
 use pico_core::note::{Gone, Missing, Note};
 use pico_core::server::{Membership, Settings};
@@ -215,6 +215,21 @@ fn node_that_is_its_own_only_seed_logs_no_warning() {
     }
     let notes: Vec<&Note> = rig.notes.iter().map(|(_, note)| note).collect();
     assert_eq!(notes, [&Note::Joined { nodes: 1, complete: true }]);
+}
+
+#[test]
+fn stopped_node_does_not_send_a_pending_sync_request() {
+    let mut rig = Rig::new(&["name"], false);
+    rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
+    rig.pass(SECOND);
+    let (conn, peer) = rig.dialed.pop().unwrap();
+    rig.hear(Input::Connected { conn, peer });
+    assert!(!rig.node.outbox(conn).unwrap().is_empty());
+    for message in [ToNode::Drain, ToNode::Idle(WorkerId(0)), ToNode::Closed(0)] {
+        rig.hear(Input::Letter(Message::Node(message)));
+    }
+    assert_eq!(rig.node.deadline(), None);
+    assert!(rig.node.outbox(conn).is_none());
 }
 
 /// Answers a sync request as a node of a different cluster.
