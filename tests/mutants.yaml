@@ -1,6 +1,9 @@
 # Mutation tests: deliberate bugs in core and the shell, and the tests that must detect each one.
-# `.ci/full mutants` applies them one at a time. `find` must occur exactly once in `file`; leading
-# whitespace is not part of it.
+# `.ci/full mutants` builds all of them into one copy of the source, and activates one at a time with
+# the variable PICO_MUTANT, which a test's child processes must inherit.
+#
+# `find` must occur exactly once in `file`; leading whitespace is not part of it. It must be in the
+# body of a function that returns no closure and is not called in a const context.
 
 # The tunnel RPC
 - name: received-credit-is-not-forwarded
@@ -17,7 +20,7 @@
   file: core/src/rpc/stream.rs
   find: owed < GRANT.min(self.size / 2)
   replace: owed < self.size / 2
-  killed-by: { tests: [rpc::windows] }
+  killed-by: { tests: [rpc::calls] }
 - name: a-window-falls-behind-slow-start
   file: core/src/rpc/flow.rs
   find: if early { size / 4 } else { size }
@@ -384,7 +387,7 @@
 - name: waiting-for-100-continue-triggers-the-body-timeout
   file: core/src/http1/server/ending.rs
   find: if self.exchange.expects { response_timeout
-  replace: if self.exchange.expects && self.eof { response_timeout
+  replace: if self.exchange.expects && self.conn.eof { response_timeout
   killed-by: { tests: [http1::server::body_timeout_is_paused, http1::server::wait_for_100_continue] }
 - name: waiting-for-100-continue-uses-the-longer-timeout
   file: core/src/http1/server/ending.rs
@@ -500,7 +503,7 @@
   file: core/src/server/admin/routes.rs
   find: "|| contains_invite(&value)"
   replace: "|| contains_invite(\"\")"
-  killed-by: { tests: [command::setup] }
+  killed-by: { tests: [command::setup::invite::tokio::pasted_invite_works] }
 - name: password-in-a-rejected-target-is-logged
   file: core/src/call/record.rs
   find: "has_authority && target.contains(&b'@')"
@@ -749,7 +752,7 @@
   file: core/src/call/mod.rs
   find: needed || !full
   replace: "!full && (needed || !full)"
-  killed-by: { tests: [simulator::regressions] }
+  killed-by: { tests: [server::calls::slow_client_misses_early_hints] }
 - name: interim-response-is-treated-as-final
   file: core/src/agent/calls/callers.rs
   find: call.response < Response::Begun {
@@ -813,7 +816,7 @@
   file: core/src/server/worker/calls.rs
   find: if forwarded { None }
   replace: if false { None }
-  killed-by: { tests: [server::links] }
+  killed-by: { tests: [server::links::forwarded_request_is_not_forwarded] }
 - name: link-accepts-the-wrong-instance-id
   file: core/src/server/tunnel/outbound.rs
   find: if node::read_boot(&head.fields) != Some(self.boot) {
@@ -916,7 +919,7 @@
   replace: |-
     if self.lifecycle.is_over() && self.cluster.is_none() {
                 return None;
-  killed-by: { tests: [simulator::regressions] }
+  killed-by: { tests: [server::join] }
 - name: suspicion-of-a-dead-member-is-not-corrected
   file: core/src/gossip/states.rs
   find: if !state.is_live() && stored >= incarnation {
@@ -1138,7 +1141,7 @@
   file: core/src/rpc/receive.rs
   find: if stream.outbound == Stage::Ended {
   replace: if stream.outbound == Stage::Ended || stream.has_queued_data() {
-  killed-by: { seeds: { count: 1000, calm: false } }
+  killed-by: { tests: [rpc::calls] }
 - name: close-timeout-ignores-write-progress
   file: core/src/ws/machine.rs
   find: Stage::Closing { until, span } if count > 0 => *until = self.clock.now() + *span,
@@ -1163,12 +1166,12 @@
   file: core/src/server/worker/links.rs
   find: if self.links.nodes() != before {
   replace: if self.links.nodes() < before {
-  killed-by: { seeds: { count: 100, calm: true } }
+  killed-by: { simulator: swarm --seeds 0..20 --faults off }
 - name: unreachable-service-is-not-avoided
   file: core/src/routing/choose.rs
   find: self.avoided.push_back((now + AVOIDED_FOR, place));
   replace: let _ = now;
-  killed-by: { tests: [laws::data_structures] }
+  killed-by: { tests: [server::health] }
 
 # Shortcuts
 - name: shortcut-calls-do-not-count-as-load-of-the-holder
@@ -1217,7 +1220,7 @@
   file: core/src/agent/services/tcp.rs
   find: Word::Reset(reset) => stream.reset(now, reset.reason),
   replace: Word::Reset(_) => stream.send(now, BytesMut::new(), true),
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario tcp }
 - name: half-open-health-check-sends-a-fin
   file: core/src/agent/health/mod.rs
   find: "!probe.is_dialing() && !probe.half_open"
@@ -1242,7 +1245,7 @@
   file: core/shell/src/driver/sockets.rs
   find: "waited >= how.timeout(has_ended)"
   replace: "waited < how.timeout(has_ended)"
-  killed-by: { tests: [e2e::forward] }
+  killed-by: { tests: [e2e::forward::sockets::tokio::peer_that_leaves] }
 - name: reload-keeps-a-denied-tcp-client
   file: core/src/agent/calls/mod.rs
   find: "!rule.allows_client(call.tcp_client)"
@@ -1252,22 +1255,22 @@
   file: core/src/tcp/stream.rs
   find: self.outbound_ended && matches!(self.inbound, Inbound::Ended)
   replace: self.outbound_ended
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario tcp }
 - name: the-end-of-a-tcp-websocket-is-sent-as-data
   file: core/src/tcp/websocket.rs
   find: self.machine.send(Kind::Text, END.into());
   replace: self.machine.send(Kind::Binary, END.into());
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario tcp-ways }
 - name: bytes-that-follow-connect-are-dropped
   file: core/src/server/client/tcp.rs
   find: let (input, outbox) = http.into_raw();
   replace: let (input, outbox) = (BytesMut::new(), http.into_raw().1);
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario tcp-ways }
 - name: open-connections-keep-the-old-rules
   file: core/src/server/connection.rs
   find: admission.snapshot = Arc::clone(snapshot);
   replace: let _ = admission;
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario changing-rules }
 - name: open-connections-keep-the-old-registry
   file: core/src/server/connection.rs
   find: self.registry != snapshot.registry.serial
@@ -1297,17 +1300,17 @@
   file: core/src/server/node/mod.rs
   find: self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
   replace: let _ = ToDriver::Preface(Arc::clone(&snapshot));
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario tcp-ways }
 - name: names-from-new-rules-get-no-certificate
   file: core/src/server/acme_client/mod.rs
   find: new.changes_names(&old)
   replace: "false"
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario certificates }
 - name: a-closed-connection-keeps-its-quota
   file: core/src/server/node/quotas.rs
   find: self.holdings.release(who);
   replace: let _ = &self.holdings;
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario changing-rules }
 
 # ACME
 - name: an-open-order-is-not-resumed
@@ -1366,17 +1369,22 @@
   file: core/src/history/log.rs
   find: other.revision > entry.revision
   replace: other.revision < entry.revision
-  killed-by: { seeds: { count: 100, calm: false } }
+  killed-by: { tests: [server::history] }
 - name: tunnels-of-a-dead-node-stay-open
   file: core/src/history/nodes.rs
   find: node == self.me || self.live.contains_key(&node)
   replace: node == self.me || self.others.contains_key(&node)
   killed-by: { tests: [simulator::history] }
+- name: expired-instance-outlives-a-clock-jump
+  file: core/src/history/machine.rs
+  find: self.nodes.expire(self.store.oldest(self.now()));
+  replace: ""
+  killed-by: { simulator: replay ../found/expired-instance.yaml }
 - name: overwritten-history-entry-is-not-restored
   file: core/src/history/store.rs
   find: Missing::Own => Some(Duration::ZERO)
   replace: Missing::Own => None
-  killed-by: { seeds: { count: 100, calm: false } }
+  killed-by: { simulator: swarm --seeds 0..20 }
 - name: rejected-webhook-events-keep-their-priority
   file: core/src/history/webhook/mod.rs
   find: self.queue.push(now, endpoint, failures);
@@ -1394,12 +1402,12 @@
   file: core/src/records/storage.rs
   find: sequence <= self.durable
   replace: sequence <= self.sent
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario stored-revocations }
 - name: failed-write-is-retried-as-an-append
   file: core/src/records/storage.rs
   find: self.failures > 0 || self.cost > 2 * set.total_cost() + COMPACTION_SLACK
   replace: self.cost > 2 * set.total_cost() + COMPACTION_SLACK
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario stored-revocations }
 - name: pull-cursor-skips-a-change
   file: core/src/records/pulls.rs
   find: (page.through, !page.last)
@@ -1409,7 +1417,7 @@
   file: core/src/records/machine.rs
   find: self.storage.as_mut()?.flush(&self.set)
   replace: self.storage.as_mut()?.flush(&self.set).filter(|_| false)
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { simulator: run --scenario stored-revocations }
 
 # Private endpoints and guards
 - name: open-agent-serves-beside-a-password
@@ -1544,8 +1552,8 @@
   replace: "self.advance(count)?; self.credit += count;"
   killed-by: { tests: [ws::resumption] }
 - name: lost-call-is-never-replaced
-  file: core/src/resume/liveness.rs
-  find: "self.is_suspended() && self.silent_at.is_none()"
+  file: core/src/resume/machine.rs
+  find: self.liveness.needs_call()
   replace: "false"
   killed-by: { tests: [simulator::tcp] }
 
@@ -1613,24 +1621,24 @@
   file: core/shell/src/cli/manage/backup_file.rs
   find: "? != expected ||"
   replace: "?.is_null() != expected.is_null() ||"
-  killed-by: { tests: [command::setup] }
+  killed-by: { tests: [command::setup::management::tokio::lists_and_backups] }
 - name: rule-set-drops-the-other-lists
   file: core/shell/src/cli/manage/rule.rs
   find: "|| unset.contains(&key)"
   replace: "|| !list.is_empty()"
-  killed-by: { tests: [command::setup] }
+  killed-by: { tests: [command::setup::management::tokio::rule_set_keeps] }
 
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step
   file: core/src/traffic/series.rs
   find: sum.add_encoded(bytes)
   replace: sum.add_encoded(&[])
-  killed-by: { tests: [simulator::scenarios] }
+  killed-by: { tests: [server::traffic] }
 - name: meter-counts-only-the-first-sample
   file: core/src/traffic/meter.rs
   find: reading.counts.count(&sample)
   replace: if found.is_none() { reading.counts.count(&sample) }
-  killed-by: { seeds: { count: 100, calm: false } }
+  killed-by: { simulator: swarm --seeds 0..20 }
 - name: objects-merge-by-clock
   file: core/src/server/node/mod.rs
   find: "records.reconcile = crate::management::reconcile;"
@@ -1670,7 +1678,7 @@
   file: core/src/traffic/store.rs
   find: total.counts.add(&reading.counts)
   replace: total.counts.clone_from(&reading.counts)
-  killed-by: { seeds: { count: 100, calm: false } }
+  killed-by: { simulator: swarm --seeds 0..20 }
 
 # Browser login
 - name: session-opens-every-site
@@ -1727,3 +1735,13 @@
   find: round_trips + delivery
   replace: round_trips + delivery / 100
   killed-by: { tests: [agent::drain] }
+- name: outage-drops-the-last-bytes-of-a-session
+  file: core/src/rpc/heartbeat.rs
+  find: self.heartbeat.pongs_needed > 0
+  replace: "false"
+  killed-by: { simulator: replay ../found/ended-during-outage.yaml }
+- name: last-write-does-not-wait-for-close-notify
+  file: core/shell/src/transport/wire/channel.rs
+  find: self.sealed == unsent
+  replace: self.sealed > unsent
+  killed-by: { tests: [wire::tls] }

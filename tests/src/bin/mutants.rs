@@ -1,5 +1,5 @@
-//! The mutation test runner. Applies each mutant to a copy of the source tree and checks that its
-//! tests fail.
+//! The mutation test runner. Activates each mutant in a copy of the source tree and checks that
+//! its tests fail.
 
 use clap::Parser;
 use pico_sim::mutants::{self, Killers, Limits, Mutant, MutantResult, Runner, Tree};
@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
-/// Apply each deliberate bug in tests/mutants.yaml and check that its tests detect it
+/// Activate each deliberate bug in tests/mutants.yaml and check that its tests detect it
 #[derive(Parser)]
 #[expect(clippy::struct_excessive_bools, reason = "each bool is a command-line flag")]
 #[command(name = "mutants", version)]
@@ -37,23 +37,31 @@ struct Cli {
     json: bool,
 }
 
-fn main() -> Result<ExitCode, Box<dyn Error>> {
-    let cli = Cli::parse();
+fn main() -> ExitCode {
+    run(&Cli::parse()).unwrap_or_else(|error| {
+        writeln!(io::stderr(), "error: {error}").ok();
+        ExitCode::FAILURE
+    })
+}
+
+fn run(cli: &Cli) -> Result<ExitCode, Box<dyn Error>> {
     let root = mutants::root();
-    let chosen = chosen(mutants::load(&root)?, &cli)?;
-    let flaws = mutants::flaws(&chosen, &root);
+    let all = mutants::load(&root)?;
+    let chosen = chosen(all.clone(), cli)?;
+    let flaws = mutants::flaws(&all, &root);
     if !flaws.is_empty() {
         return Err(flaws.join("\n").into());
     }
     if cli.list {
         return list(&chosen);
     }
-    let tree = Tree::copy(&root, &cli.work)?;
-    let bench = Runner::new(tree, Limits { run: Duration::from_secs(cli.limit) });
+    // The copy has all mutants, so that another selection does not rebuild core.
+    let tree = Tree::copy(&root, &cli.work, &all)?;
+    let runner = Runner::build(&tree, &chosen, Limits { run: Duration::from_secs(cli.limit) })?;
     let mut err = io::stderr();
     if !cli.no_baseline {
         writeln!(err, "checking that the tests pass without mutants ...")?;
-        let wrong = bench.partial(&chosen)?;
+        let wrong = runner.baseline(&chosen)?;
         if !wrong.is_empty() {
             return Err(wrong.join("\n").into());
         }
@@ -62,7 +70,7 @@ fn main() -> Result<ExitCode, Box<dyn Error>> {
     for (at, mutant) in chosen.iter().enumerate() {
         write!(err, "{}/{} {} ... ", at + 1, chosen.len(), mutant.name)?;
         err.flush()?;
-        let one = bench.run(mutant)?;
+        let one = runner.run(mutant)?;
         let seconds = one.took.as_secs();
         writeln!(err, "{} {} ({seconds} s)", one.verdict.word(), one.verdict.by())?;
         results.push(one);
@@ -83,7 +91,7 @@ fn chosen(all: Vec<Mutant>, cli: &Cli) -> Result<Vec<Mutant>, String> {
     }
     let wanted = |mutant: &Mutant| {
         let named = cli.only.is_empty() || cli.only.contains(&mutant.name);
-        named && !(cli.no_seeds && matches!(mutant.killed_by, Killers::Seeds(_)))
+        named && !(cli.no_seeds && matches!(mutant.killed_by, Killers::Simulator(_)))
     };
     Ok(all.into_iter().filter(wanted).collect())
 }
@@ -95,9 +103,7 @@ fn list(mutants: &[Mutant]) -> Result<ExitCode, Box<dyn Error>> {
             Killers::Tests(tests) => {
                 tests.iter().map(|tests| tests.0.as_str()).collect::<Vec<_>>().join(", ")
             }
-            Killers::Seeds(seeds) => {
-                format!("{} {}seeds", seeds.count, if seeds.calm { "calm " } else { "" })
-            }
+            Killers::Simulator(arguments) => format!("pico-sim {arguments}"),
         };
         writeln!(out, "{:<56} {:<36} {by}", mutant.name, mutant.file)?;
     }

@@ -1,7 +1,9 @@
 //! Builds and runs the tests or simulations that must kill a mutant.
 
-use super::list::{Seeds, Tests};
+use super::instrument::VARIABLE;
+use super::list::Tests;
 use super::tree::Tree;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, Read};
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
@@ -12,17 +14,8 @@ use std::time::Duration;
 /// Time limits for mutation testing.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// The time limit for one test module or seed range. A run that exceeds it counts as hung.
+    /// The time limit for one test module or simulator run. A run that exceeds it counts as hung.
     pub run: Duration,
-}
-
-/// The result of a build.
-#[derive(Debug)]
-pub(super) enum Built {
-    /// The build produced this executable.
-    Ready(PathBuf),
-    /// The build failed. Holds the start of the compiler's first error.
-    Broken(String),
 }
 
 /// The result of running tests or the simulator.
@@ -36,90 +29,72 @@ pub(super) enum Ended {
     Hung,
 }
 
-/// Builds the test binary that contains `tests`.
-pub(super) fn build_tests(tree: &Tree, tests: &Tests) -> io::Result<Built> {
-    let (program, _) = tests.parts();
-    let mut cargo = cargo(tree, &QUICK);
-    cargo.args(["test", "--no-run", "--package", "pico-tests", "--test", program]);
-    build(cargo, program)
-}
-
-/// Builds the simulator.
-pub(super) fn build_simulator(tree: &Tree) -> io::Result<Built> {
-    let mut cargo = cargo(tree, &[]);
-    cargo.args(["build", "--package", SIMULATOR, "--bin", SIMULATOR]);
-    build(cargo, SIMULATOR)
-}
-
-/// Runs `tests` in the binary `built`. Disables proptest's shrinking and fixes its seed, so that
-/// verdicts are reproducible.
-pub(super) fn run_tests(
-    tree: &Tree,
-    built: PathBuf,
-    tests: &Tests,
+/// The test programs and the simulator, built with all mutants.
+#[derive(Debug)]
+pub(super) struct Programs {
+    executables: BTreeMap<String, PathBuf>,
+    directory: PathBuf,
     limits: Limits,
-) -> io::Result<Ended> {
-    let mut command = with_memory_limit(built);
-    command
-        .arg(tests.parts().1)
-        .current_dir(tree.sources().join("tests/tests"))
-        .env("PROPTEST_RNG_SEED", "1")
-        .env("PROPTEST_MAX_SHRINK_ITERS", "0")
-        .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true");
-    run(command, limits.run)
 }
 
-/// Runs the simulator binary `built` on `seeds`.
-pub(super) fn run_seeds(built: PathBuf, seeds: Seeds, limits: Limits) -> io::Result<Ended> {
-    let mut command = with_memory_limit(built);
-    command.args(swarm(seeds));
-    run(command, limits.run)
-}
-
-/// Returns the simulator arguments that run `seeds` and fail on any invariant violation.
-fn swarm(seeds: Seeds) -> Vec<String> {
-    let faults = if seeds.calm { "off" } else { "swarm" };
-    let range = format!("0..{}", seeds.count);
-    ["swarm", "--seeds", &range, "--faults", faults].map(str::to_owned).into()
-}
-
-fn cargo(tree: &Tree, options: &[&str]) -> Command {
-    let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    let plain = ["--config", "profile.dev.debug=false"];
-    cargo.args(plain).args(options.iter().flat_map(|option| ["--config", option]));
-    cargo.current_dir(tree.sources()).env("CARGO_TARGET_DIR", tree.target());
-    // Each mutant changes one function, and a full build takes minutes.
-    cargo.env("CARGO_INCREMENTAL", "1");
-    cargo
-}
-
-fn build(mut cargo: Command, name: &str) -> io::Result<Built> {
-    cargo.arg("--message-format=json-render-diagnostics");
-    let output = cargo.stdin(Stdio::null()).output()?;
-    if !output.status.success() {
-        let errors = String::from_utf8_lossy(&output.stderr);
-        let first = errors.lines().skip_while(|line| !line.starts_with("error"));
-        let words: Vec<&str> = first.take(6).collect();
-        return Ok(Built::Broken(format!("cargo: {}: {}", output.status, words.join("\n"))));
+impl Programs {
+    /// Builds the simulator and the test programs `names`. Cargo prints to standard error.
+    pub(super) fn build(tree: &Tree, names: &BTreeSet<&str>, limits: Limits) -> io::Result<Self> {
+        // Cargo builds `test-pico-sim` with any test program, and `names` can be empty.
+        let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+            .args(["test", "--no-run", "--package", "pico-tests", "--test", "simulator"])
+            .args(names.iter().flat_map(|name| ["--test", name]))
+            .arg("--message-format=json-render-diagnostics")
+            .current_dir(tree.sources())
+            .env("CARGO_TARGET_DIR", tree.target())
+            .stderr(Stdio::inherit())
+            .output()?;
+        if !output.status.success() {
+            return Err(io::Error::other("the build failed; check the mutants of the code above"));
+        }
+        let executables =
+            String::from_utf8_lossy(&output.stdout).lines().filter_map(executable).collect();
+        Ok(Self { executables, directory: tree.sources().join("tests/tests"), limits })
     }
-    let told = String::from_utf8_lossy(&output.stdout);
-    let built = told.lines().filter_map(|line| executable(line, name)).next_back();
-    Ok(built.map_or_else(|| Built::Broken(format!("cargo did not build {name}")), Built::Ready))
+
+    /// Runs `tests` with the named mutant. Disables proptest's shrinking and fixes its seed, so
+    /// that verdicts are reproducible.
+    pub(super) fn run_tests(&self, tests: &Tests, mutant: Option<&str>) -> io::Result<Ended> {
+        let (program, filter) = tests.parts();
+        let mut command = self.command(program, mutant)?;
+        command
+            .arg(filter)
+            .env("PROPTEST_RNG_SEED", "1")
+            .env("PROPTEST_MAX_SHRINK_ITERS", "0")
+            .env("PROPTEST_DISABLE_FAILURE_PERSISTENCE", "true");
+        run(command, self.limits.run)
+    }
+
+    /// Runs the simulator with `arguments` and the named mutant.
+    pub(super) fn simulate(&self, arguments: &str, mutant: Option<&str>) -> io::Result<Ended> {
+        let mut command = self.command("test-pico-sim", mutant)?;
+        command.args(arguments.split_whitespace());
+        run(command, self.limits.run)
+    }
+
+    /// Returns a command that runs `program` with 8 GiB of address space, because a mutant may
+    /// allocate without bound.
+    fn command(&self, program: &str, mutant: Option<&str>) -> io::Result<Command> {
+        let missing = || io::Error::other(format!("cargo did not build {program}"));
+        let mut command = Command::new("sh");
+        command
+            .args(["-c", "ulimit -v 8388608; exec \"$0\" \"$@\""])
+            .arg(self.executables.get(program).ok_or_else(missing)?)
+            .current_dir(&self.directory)
+            .env(VARIABLE, mutant.unwrap_or_default());
+        Ok(command)
+    }
 }
 
-/// Returns the executable of the target `name`, if this line of Cargo's JSON output reports it.
-fn executable(line: &str, name: &str) -> Option<PathBuf> {
-    let told: serde_json::Value = serde_json::from_str(line).ok()?;
-    let path = told.get("executable")?.as_str()?;
-    (told.get("target")?.get("name")?.as_str()? == name).then(|| path.into())
-}
-
-/// Returns a command that runs `program` with 8 GiB of address space, because a mutant may allocate
-/// without bound.
-fn with_memory_limit(program: PathBuf) -> Command {
-    let mut command = Command::new("sh");
-    command.args(["-c", "ulimit -v 8388608; exec \"$0\" \"$@\""]).arg(program);
-    command
+/// Returns the name and path of the executable that this line of Cargo's JSON output reports.
+fn executable(line: &str) -> Option<(String, PathBuf)> {
+    let message: serde_json::Value = serde_json::from_str(line).ok()?;
+    Some((message["target"]["name"].as_str()?.into(), message["executable"].as_str()?.into()))
 }
 
 /// Runs `command` until it exits or `limit` has elapsed.
@@ -180,13 +155,6 @@ fn ended(stdout: &str, how: &str) -> Vec<String> {
     stdout.lines().filter_map(name).collect()
 }
 
-/// Cargo settings that disable optimization. Every mutant needs a rebuild, so build time matters
-/// more than run time.
-const QUICK: [&str; 2] =
-    ["profile.dev.package.pico-core.opt-level=0", "profile.dev.package.pico-sim.opt-level=0"];
-
-const SIMULATOR: &str = "pico-sim";
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -201,10 +169,9 @@ mod tests {
     #[test]
     fn an_executable_is_found_by_the_name_of_its_target() {
         let line = r#"{"reason":"compiler-artifact","target":{"name":"a"},"executable":"/x/a-1"}"#;
-        assert_eq!(executable(line, "a"), Some("/x/a-1".into()));
-        assert_eq!(executable(line, "b"), None);
-        assert_eq!(executable("{\"target\":{\"name\":\"a\"},\"executable\":null}", "a"), None);
-        assert_eq!(executable("nonsense", "a"), None);
+        assert_eq!(executable(line), Some(("a".into(), "/x/a-1".into())));
+        assert_eq!(executable(r#"{"target":{"name":"a"},"executable":null}"#), None);
+        assert_eq!(executable("nonsense"), None);
     }
 
     #[test]

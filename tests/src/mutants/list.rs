@@ -1,7 +1,9 @@
 //! Loads and validates the list of mutants in `tests/mutants.yaml`.
 
+use super::instrument::instrument;
 use serde::Deserialize;
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
@@ -13,7 +15,7 @@ pub struct Mutant {
     pub name: String,
     /// The path of the file to modify, relative to the repository root.
     pub file: String,
-    /// The text to replace, which must occur exactly once in the file.
+    /// The text to replace, which must occur exactly once in the file, in a function's body.
     pub find: String,
     /// The replacement text.
     pub replace: String,
@@ -27,8 +29,8 @@ pub struct Mutant {
 pub enum Killers {
     /// At least one of these tests must fail.
     Tests(Vec<Tests>),
-    /// The simulator must find a violation in this range of seeds.
-    Seeds(Seeds),
+    /// `pico-sim` must find a violation when it runs with these arguments in `tests/tests`.
+    Simulator(String),
 }
 
 /// Selects tests by name prefix: `PROGRAM::MODULE` for all tests of a file in `tests/tests/`, or
@@ -36,16 +38,6 @@ pub enum Killers {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
 #[serde(transparent)]
 pub struct Tests(pub String);
-
-/// A range of simulator seeds.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Seeds {
-    /// The number of seeds, starting at seed 0.
-    pub count: u64,
-    /// Whether fault injection is off, so that only clients and services misbehave.
-    pub calm: bool,
-}
 
 /// An error from loading the list of mutants.
 #[derive(Debug, thiserror::Error)]
@@ -104,7 +96,7 @@ pub fn flaws(mutants: &[Mutant], root: &Path) -> Vec<String> {
             wrong(format!("{} is not in core", mutant.file));
         }
         match fs::read_to_string(root.join(&mutant.file)) {
-            Ok(source) => drop(mutant.apply(&source).map_err(&mut wrong)),
+            Ok(source) => drop(instrument(&source, [mutant]).map_err(&mut wrong)),
             Err(error) => wrong(format!("{}: {error}", mutant.file)),
         }
         mutant.killed_by.flaws(root).into_iter().for_each(wrong);
@@ -113,17 +105,17 @@ pub fn flaws(mutants: &[Mutant], root: &Path) -> Vec<String> {
 }
 
 impl Mutant {
-    /// Returns `source` with this mutant applied.
-    ///
-    /// # Errors
-    /// Fails if `find` does not occur exactly once, or equals `replace`.
-    pub fn apply(&self, source: &str) -> Result<String, String> {
+    /// Returns the position of `find` in `source`. Fails if `find` does not occur exactly once, or
+    /// equals `replace`.
+    pub(super) fn locate(&self, source: &str) -> Result<Range<usize>, String> {
         if self.find == self.replace {
             return Err("`find` and `replace` are identical".into());
         }
-        match source.matches(&self.find).count() {
-            1 => Ok(source.replacen(&self.find, &self.replace, 1)),
-            count => Err(format!("`find` occurs {count} times in {}, expected once", self.file)),
+        match (source.find(&self.find), source.matches(&self.find).count()) {
+            (Some(at), 1) => Ok(at..at + self.find.len()),
+            (_, count) => {
+                Err(format!("`find` occurs {count} times in {}, expected once", self.file))
+            }
         }
     }
 }
@@ -136,10 +128,7 @@ impl Killers {
                 let missing = tests.iter().filter(|tests| !tests.exist(root));
                 missing.map(|tests| format!("no test module matches {}", tests.0)).collect()
             }
-            Self::Seeds(seeds) if seeds.count == 0 => {
-                vec!["`killed-by` has a seed count of 0".into()]
-            }
-            Self::Seeds(_) => Vec::new(),
+            Self::Simulator(_) => Vec::new(),
         }
     }
 }
@@ -170,7 +159,7 @@ mod tests {
     use super::*;
 
     fn mutant(find: &str, replace: &str) -> Mutant {
-        let killed_by = Killers::Seeds(Seeds { count: 1, calm: true });
+        let killed_by = Killers::Simulator("swarm".into());
         let [name, file] = ["a-name", "core/src/lib.rs"].map(str::to_owned);
         Mutant { name, file, find: find.into(), replace: replace.into(), killed_by }
     }
@@ -178,33 +167,30 @@ mod tests {
     #[test]
     fn mutant_applies_only_if_its_text_occurs_once() {
         assert_eq!(
-            mutant("b", "c").apply("abba"),
+            mutant("b", "c").locate("abba"),
             Err("`find` occurs 2 times in core/src/lib.rs, expected once".into())
         );
-        assert_eq!(mutant("bb", "c").apply("abba"), Ok("aca".into()));
-        assert!(mutant("x", "c").apply("abba").is_err());
-        assert!(mutant("bb", "bb").apply("abba").is_err());
-    }
-
-    #[test]
-    fn mutants_can_change_the_shell() {
-        let shell = Mutant { file: "core/shell/src/lib.rs".into(), ..mutant("mod embed;", "") };
-        assert_eq!(flaws(&[shell], &root()), [""; 0]);
+        assert_eq!(mutant("bb", "c").locate("abba"), Ok(1..3));
+        assert!(mutant("x", "c").locate("abba").is_err());
+        assert!(mutant("bb", "bb").locate("abba").is_err());
     }
 
     #[test]
     fn validation_reports_every_error_in_the_mutant_list() {
-        let good = mutant("#![no_std]", "");
-        assert_eq!(flaws(std::slice::from_ref(&good), &root()), [""; 0]);
+        let outside = mutant("#![no_std]", "");
         let bad = Mutant {
             file: "tests/src/lib.rs".into(),
             killed_by: Killers::Tests(vec![Tests("rpc::nowhere".into())]),
-            ..good.clone()
+            ..outside.clone()
         };
-        let told = flaws(&[good, bad], &root()).join("\n");
-        for part in
-            ["duplicate name", "not in core", "0 times", "no test module matches rpc::nowhere"]
-        {
+        let told = flaws(&[outside, bad], &root()).join("\n");
+        for part in [
+            "inside the body",
+            "duplicate name",
+            "not in core",
+            "0 times",
+            "no test module matches rpc::nowhere",
+        ] {
             assert!(told.contains(part), "{part} in {told}");
         }
     }

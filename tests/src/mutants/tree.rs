@@ -1,5 +1,6 @@
-//! A scratch copy of the source tree to which mutants are applied.
+//! A scratch copy of the source tree that contains the mutants.
 
+use super::instrument::instrument;
 use super::list::Mutant;
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -17,11 +18,13 @@ pub struct Tree {
 
 impl Tree {
     /// Copies the files in `root` that Git does not ignore, including uncommitted changes, into
-    /// `work`. Unchanged files from an earlier copy are left untouched to keep rebuilds small.
+    /// `work`, and adds a switch for each of `mutants`. Unchanged files from an earlier copy are
+    /// left untouched to keep rebuilds small.
     ///
     /// # Errors
-    /// Fails if a file cannot be read or written, or if `root` is not in a Git repository.
-    pub fn copy(root: &Path, work: &Path) -> io::Result<Self> {
+    /// Fails if a file cannot be read or written, if a mutant does not apply, or if `root` is not
+    /// in a Git repository.
+    pub fn copy(root: &Path, work: &Path, mutants: &[Mutant]) -> io::Result<Self> {
         fs::create_dir_all(work)?;
         let tree = Self { root: root.canonicalize()?, work: work.canonicalize()? };
         if tree.root.starts_with(&tree.work) {
@@ -34,7 +37,7 @@ impl Tree {
             fs::remove_file(tree.sources().join(gone)).or_else(ignore_not_found)?;
         }
         for file in &wanted {
-            tree.refresh(file)?;
+            tree.refresh(file, mutants)?;
         }
         let names: Vec<&[u8]> = wanted.iter().map(|path| path.as_os_str().as_bytes()).collect();
         fs::write(listing, names.join(&0))?;
@@ -42,37 +45,30 @@ impl Tree {
     }
 
     /// Returns the root directory of the copy.
-    pub fn sources(&self) -> PathBuf {
+    pub(super) fn sources(&self) -> PathBuf {
         self.work.join("tree")
     }
 
     /// Returns the Cargo target directory of the copy.
-    pub fn target(&self) -> PathBuf {
+    pub(super) fn target(&self) -> PathBuf {
         self.work.join("target")
     }
 
-    /// Applies `mutant`, calls `act`, and restores the original file.
-    ///
-    /// # Errors
-    /// Fails if the file cannot be read or written, or if the mutant does not apply to it.
-    pub fn with<T>(&self, mutant: &Mutant, act: impl FnOnce(&Self) -> T) -> io::Result<T> {
-        let file = self.sources().join(&mutant.file);
-        let source = fs::read_to_string(&file)?;
-        fs::write(&file, mutant.apply(&source).map_err(io::Error::other)?)?;
-        let result = act(self);
-        fs::write(&file, source)?;
-        Ok(result)
-    }
-
-    /// Copies one file, unless the copy is already identical.
-    fn refresh(&self, file: &Path) -> io::Result<()> {
+    /// Copies one file with its mutants, unless the copy is already identical.
+    fn refresh(&self, file: &Path, mutants: &[Mutant]) -> io::Result<()> {
         let (from, to) = (self.root.join(file), self.sources().join(file));
-        let bytes = fs::read(from)?;
-        if fs::read(&to).is_ok_and(|old| old == bytes) {
-            return Ok(());
+        let own: Vec<_> = mutants.iter().filter(|mutant| file == &mutant.file).collect();
+        let bytes = if own.is_empty() {
+            fs::read(&from)?
+        } else {
+            instrument(&fs::read_to_string(&from)?, own).map_err(io::Error::other)?.into_bytes()
+        };
+        if !fs::read(&to).is_ok_and(|old| old == bytes) {
+            fs::create_dir_all(to.parent().unwrap_or(&self.work))?;
+            fs::write(&to, bytes)?;
         }
-        fs::create_dir_all(to.parent().unwrap_or(&self.work))?;
-        fs::write(to, bytes)
+        // Some tests run scripts.
+        fs::set_permissions(to, from.metadata()?.permissions())
     }
 }
 
