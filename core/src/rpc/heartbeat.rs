@@ -32,7 +32,7 @@ pub(super) struct Heartbeat {
     /// Whether the tunnel has outlived a heartbeat timeout, and so accepts no new calls.
     pub(super) retired: bool,
     /// How many more pongs must arrive to show that the peer has received the last bytes of the
-    /// sessions that have ended on this side.
+    /// TCP connections that have ended on this side.
     pub(super) pongs_needed: u8,
 }
 
