@@ -179,7 +179,8 @@ impl Host {
 
         assert!(self.get("https://pico.test/pico/v1/api/whoami").contains("unauthenticated"));
         // The node responds with a gRPC status only if the request reaches it over HTTP/2.
-        let grpc = self.get("-i -d x -H content-type:application/grpc https://pico.test/a.B/c");
+        // With a body, curl 7.88 can fail on the RST_STREAM that follows an early response.
+        let grpc = self.get("-i -X POST -H content-type:application/grpc https://pico.test/a.B/c");
         assert!(grpc.contains("grpc-status"), "{grpc}");
         let redirect = "-o /dev/null -w %{redirect_url} http://alice-web.pico.test/a?b";
         assert_eq!(self.get(redirect), format!("{url}/a?b"));
