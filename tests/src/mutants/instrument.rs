@@ -10,7 +10,7 @@ use std::ops::Range;
 /// The environment variable that names the active mutant.
 pub(super) const VARIABLE: &str = "PICO_MUTANT";
 
-/// Returns `source` with a switch for each of `mutants`.
+/// Inserts `mutants` into the Rust code `source`. Each runs only if [`VARIABLE`] names it.
 pub(super) fn instrument<'a>(
     source: &str,
     mutants: impl IntoIterator<Item = &'a Mutant>,
@@ -27,7 +27,7 @@ pub(super) fn instrument<'a>(
         edits.extend(function.const_keyword.map(|keyword| (keyword, String::new())));
     }
     edits.sort_by_key(|(range, _)| range.start);
-    // Two mutants of one function remove the same keyword.
+    // Remove `const` only once from a function that has several mutants.
     edits.dedup();
     let mut result = source.to_owned();
     for (range, text) in edits.into_iter().rev() {

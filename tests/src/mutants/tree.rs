@@ -54,7 +54,7 @@ impl Tree {
         self.work.join("target")
     }
 
-    /// Copies one file with its mutants, unless the copy is already identical.
+    /// Copies one source file and inserts its mutants. Leaves an identical copy in place.
     fn refresh(&self, file: &Path, mutants: &[Mutant]) -> io::Result<()> {
         let (from, to) = (self.root.join(file), self.sources().join(file));
         let own: Vec<_> = mutants.iter().filter(|mutant| file == &mutant.file).collect();
