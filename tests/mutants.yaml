@@ -1745,3 +1745,20 @@
   find: self.sealed == unsent
   replace: self.sealed > unsent
   killed-by: { tests: [wire::tls] }
+
+# Announcing a close
+- name: refusal-at-a-connection-limit-omits-connection-close
+  file: core/src/server/client/http1.rs
+  find: Reuse::Full => self.feed(http1::Input::Drain),
+  replace: "Reuse::Full => { self.answer(); self.feed(http1::Input::Drain) }"
+  killed-by: { tests: [server::quotas] }
+- name: refused-handshake-omits-connection-close
+  file: core/src/server/tunnel/handshake.rs
+  find: self.http.handle(now, http1::Input::Last);
+  replace: ""
+  killed-by: { tests: [server::quotas] }
+- name: registration-at-a-connection-limit-stays-open
+  file: core/src/server/client/http1.rs
+  find: if client.admission.is_full() {
+  replace: if false {
+  killed-by: { tests: [server::quotas] }

@@ -4,11 +4,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::kit::{Agent, At, Rig};
-use pico_core::Reason;
 use pico_core::host::Port;
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::Settings;
+use pico_core::{Limits, Reason};
 use std::time::Duration;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
@@ -64,6 +64,30 @@ fn per_address_connection_quota_applies_across_workers() {
         let next = rig.accept(1, port);
         assert_eq!(ask(&mut rig, next), served);
         assert_eq!(told(&rig), [quota.key()]);
+    }
+}
+
+#[test]
+fn refusal_that_closes_the_connection_has_connection_close() {
+    let quotas = || bounded(&[(Quota::ClientConnections, 1), (Quota::AgentConnections, 1)]);
+    let full = || {
+        let limits = Limits { connections: 0, ..Limits::default() };
+        Settings { limits: limits.into(), ..Settings::default() }
+    };
+    for (settings, port, request, status) in [
+        (quotas(), Port::Proxy, GET, "429"),
+        (quotas(), Port::Proxy, REGISTER, "429"),
+        (quotas(), Port::Upstream, REGISTER, "429"),
+        (full(), Port::Proxy, GET, "503"),
+        (Settings::default(), Port::Upstream, GET, "404"),
+    ] {
+        let mut rig = Rig::with(1, settings);
+        let [_, refused] = [(); 2].map(|()| rig.accept(0, port));
+        rig.receive(refused, request.as_bytes());
+        let text = rig.text(refused).to_lowercase();
+        assert_eq!(&text[9..12], status, "{text}");
+        assert!(text.contains("\r\nconnection: close\r\n"), "{text}");
+        assert!(rig.finished.contains(&refused), "{text}");
     }
 }
 

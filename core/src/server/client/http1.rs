@@ -127,6 +127,9 @@ impl Http1Connection {
         let (exchange, client) = (&mut self.exchange, &mut self.client);
         if client.redirect.is_none() && client.admission.is_registration(&request.head) {
             exchange.register(client, &request);
+            if client.admission.is_full() {
+                self.feed(http1::Input::Last);
+            }
         } else if client.redirect.is_none() && client.admission.is_tcp_request(&request.head) {
             self.tcp_request = Some(Box::new(request));
         } else if ChunkedOffer::is(&request) {
@@ -164,10 +167,7 @@ impl Http1Connection {
         match self.exchange.begin(&mut self.client, request) {
             Reuse::Allowed => {}
             Reuse::Last => self.feed(http1::Input::Last),
-            Reuse::Full => {
-                self.answer();
-                self.feed(http1::Input::Drain);
-            }
+            Reuse::Full => self.feed(http1::Input::Drain),
         }
     }
 

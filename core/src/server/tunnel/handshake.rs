@@ -142,8 +142,9 @@ impl ServerHandshake {
         Some(Event::Asked(query, bytes.freeze()))
     }
 
-    /// Sends a response, and then closes the connection.
+    /// Sends a response with `Connection: close`, and then closes the connection.
     pub(super) fn reply(&mut self, now: Instant, (head, bytes): Reply) {
+        self.http.handle(now, http1::Input::Last);
         self.http.handle(now, http1::Input::Respond { head, end: false });
         self.http.handle(now, http1::Input::Data { bytes, end: true });
         self.http.handle(now, http1::Input::Drain);
