@@ -1740,6 +1740,11 @@
   find: self.heartbeat.pongs_needed > 0
   replace: "false"
   killed-by: { simulator: replay ../found/ended-during-outage.yaml }
+- name: write-timeout-ends-sessions-in-a-one-way-outage
+  file: core/src/tunnel/hold.rs
+  find: "|| is_blocked"
+  replace: ""
+  killed-by: { simulator: replay ../found/write-timeout-during-outage.yaml }
 - name: last-write-does-not-wait-for-close-notify
   file: core/shell/src/transport/wire/channel.rs
   find: self.sealed == unsent

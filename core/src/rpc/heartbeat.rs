@@ -29,7 +29,7 @@ pub(super) struct Heartbeat {
     pub(super) ping_sent_at: Option<Instant>,
     /// The number of heartbeats since a call was last active.
     pub(super) idle: u8,
-    /// Whether the tunnel has outlived a heartbeat timeout, and so accepts no new calls.
+    /// Whether the tunnel has outlived a heartbeat or write timeout, and so accepts no new calls.
     pub(super) retired: bool,
     /// How many more pongs must arrive to show that the peer has received the last bytes of the
     /// TCP connections that have ended on this side.
@@ -91,7 +91,7 @@ impl<T: Copy> Machine<T> {
         self.state == ConnectionState::Open && now >= expires_at && (extended || !is_late)
     }
 
-    /// Postpones the heartbeat timeout for the sessions. All other calls fail, and new calls are
+    /// Moves the heartbeat deadline for the sessions. All other calls fail, and new calls are
     /// refused from now on.
     pub(crate) fn retire(&mut self, expires_at: Instant) {
         self.heartbeat.expires_at = expires_at;

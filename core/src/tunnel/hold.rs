@@ -1,7 +1,7 @@
 //! Holds the sessions of an agent's tunnel through a network outage (`spec/outages.md`).
 //!
-//! A request can be retried on another tunnel, but a TCP connection or WebSocket cannot. At the
-//! heartbeat timeout, a tunnel that carries such sessions is therefore *retired* instead of closed.
+//! A request can be retried on another tunnel, but a TCP connection or WebSocket cannot. At a
+//! timeout, a tunnel that carries such sessions is therefore *retired* instead of closed.
 
 use super::{Input, Machine};
 use crate::machine::Machine as _;
@@ -14,7 +14,7 @@ use core::time::Duration;
 pub(crate) struct Hold {
     /// When the last answered ping was sent. The peer has received everything written before.
     confirmed: Instant,
-    /// When to give up, from a heartbeat timeout until the next pong.
+    /// When to give up, from a heartbeat or write timeout until the next pong.
     until: Option<Instant>,
 }
 
@@ -35,9 +35,11 @@ impl Hold {
         is_stopping: bool,
     ) -> bool {
         let was_retired = tunnel.rpc.is_retired();
+        // If only the outgoing direction fails, the peer's frames postpone the heartbeat timeout.
+        let is_blocked = tunnel.ws.write_times_out(now) && tunnel.rpc.is_ping_overdue(now);
         if tunnel.rpc.is_spent() {
             tunnel.handle(now, Input::Close(Reason::Closed));
-        } else if tunnel.rpc.times_out(now)
+        } else if (tunnel.rpc.times_out(now) || is_blocked)
             && !is_stopping
             && tunnel.rpc.has_default_heartbeat()
             && tunnel.rpc.has_sessions()
@@ -58,7 +60,7 @@ impl Hold {
     }
 }
 
-/// How long sessions are held after the heartbeat timeout. TCP doubles its retransmission timeout,
+/// How long sessions are held after the first timeout. TCP doubles its retransmission timeout,
 /// so a connection can stay silent for 180 s because of an outage of 90 s.
 const HOLD_MAX: Duration = Duration::from_secs(190);
 /// How often a silent tunnel checks that it still has a reason to stay open.

@@ -256,6 +256,11 @@ impl Machine {
         }
     }
 
+    /// Returns `true` if a tick at `now` would close the connection because writes have stalled.
+    pub(crate) fn write_times_out(&self, now: Instant) -> bool {
+        matches!(self.stage, Stage::Open { stalled: Some(due) } if due <= now)
+    }
+
     /// Restarts the write timeout, if it is running.
     pub(crate) fn restart_write_timeout(&mut self, now: Instant) {
         if let Stage::Open { stalled: Some(due) } = &mut self.stage {
