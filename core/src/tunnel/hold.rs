@@ -14,7 +14,7 @@ use core::time::Duration;
 pub(crate) struct Hold {
     /// When the last answered ping was sent. The peer has received everything written before.
     confirmed: Instant,
-    /// When to give up, from a heartbeat or write timeout until the next pong.
+    /// When to stop waiting for the peer. A heartbeat or write timeout sets it; a pong clears it.
     until: Option<Instant>,
 }
 

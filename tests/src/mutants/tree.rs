@@ -54,7 +54,7 @@ impl Tree {
         self.work.join("target")
     }
 
-    /// Copies one source file and inserts its mutants. Leaves an identical copy in place.
+    /// Copies one source file and inserts its mutants. Skips the write if nothing changed.
     fn refresh(&self, file: &Path, mutants: &[Mutant]) -> io::Result<()> {
         let (from, to) = (self.root.join(file), self.sources().join(file));
         let own: Vec<_> = mutants.iter().filter(|mutant| file == &mutant.file).collect();
