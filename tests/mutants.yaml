@@ -1745,6 +1745,11 @@
   find: "|| is_blocked"
   replace: ""
   killed-by: { simulator: replay ../found/write-timeout-during-outage.yaml }
+- name: outage-extends-a-short-write-timeout
+  file: core/src/tunnel/hold.rs
+  find: "if extends_writes &&"
+  replace: "if"
+  killed-by: { tests: [server::outages] }
 - name: last-write-does-not-wait-for-close-notify
   file: core/shell/src/transport/wire/channel.rs
   find: self.sealed == unsent

@@ -4,6 +4,7 @@
 //! timeout, a tunnel that carries such sessions is therefore *retired* instead of closed.
 
 use super::{Input, Machine};
+use crate::limits::Limits;
 use crate::machine::Machine as _;
 use crate::reason::Reason;
 use crate::time::Instant;
@@ -35,8 +36,12 @@ impl Hold {
         is_stopping: bool,
     ) -> bool {
         let was_retired = tunnel.rpc.is_retired();
+        // A write timeout below the default is a request to fail fast.
+        let extends_writes =
+            tunnel.rpc.limits.tunnel_write_timeout >= Limits::default().tunnel_write_timeout;
         // If only the outgoing direction fails, the peer's frames postpone the heartbeat timeout.
-        let is_blocked = tunnel.ws.write_times_out(now) && tunnel.rpc.is_ping_overdue(now);
+        let is_blocked =
+            extends_writes && tunnel.ws.write_times_out(now) && tunnel.rpc.is_ping_overdue(now);
         if tunnel.rpc.is_spent() {
             tunnel.handle(now, Input::Close(Reason::Closed));
         } else if (tunnel.rpc.times_out(now) || is_blocked)
@@ -48,7 +53,7 @@ impl Hold {
             tunnel.rpc.retire(now + REVIEW_INTERVAL);
         }
         // Writes can resume long after reads, because each direction has its own backoff.
-        if self.until.is_some_and(|until| now < until) {
+        if extends_writes && self.until.is_some_and(|until| now < until) {
             tunnel.ws.restart_write_timeout(now);
         }
         tunnel.rpc.is_retired() && !was_retired

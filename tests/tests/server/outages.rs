@@ -8,7 +8,7 @@ use pico_core::internal::server::{Message, ToWorker};
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::Settings;
-use pico_core::{Limits, Reason};
+use pico_core::{Limits, Machine as _, Reason, rpc, tunnel};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,6 +26,23 @@ fn session(settings: Settings) -> (Rig, Agent, At, StreamId) {
 
 fn pass(rig: &mut Rig, seconds: u64) {
     (0..seconds).for_each(|_| rig.pass(Duration::from_secs(1)));
+}
+
+/// Advances the clock while the agent sends one byte per second. The agent's timers do not run.
+fn pass_while_sending(rig: &mut Rig, agent: &mut Agent, stream: StreamId, seconds: u64) {
+    for _ in 0..seconds {
+        if !rig.closed.contains(&agent.at) {
+            let word = data(b"x", false);
+            agent.tunnel.handle(rig.now, tunnel::Input::Rpc(rpc::Input::Say { stream, word }));
+            agent.turn(rig);
+        }
+        pass(rig, 1);
+    }
+}
+
+fn with_write_timeout(seconds: u64) -> Settings {
+    let limits = Limits { tunnel_write_timeout: Duration::from_secs(seconds), ..Limits::default() };
+    Settings { limits: Arc::new(limits), ..Settings::default() }
 }
 
 fn unregistered(rig: &Rig) -> Vec<Reason> {
@@ -82,6 +99,42 @@ fn hold_outlasts_the_write_timeout_but_is_limited() {
     assert!(!rig.closed.contains(&client));
     pass(&mut rig, 4);
     assert!(rig.closed.contains(&client) && rig.closed.contains(&agent.at));
+}
+
+#[test]
+fn write_timeout_retires_the_tunnel_in_a_one_way_outage() {
+    let (mut rig, mut agent, client, stream) = session(Settings::default());
+    rig.stall(agent.at);
+    rig.receive(client, b"ping");
+    pass_while_sending(&mut rig, &mut agent, stream, 29);
+    assert_eq!(unregistered(&rig), []);
+    pass_while_sending(&mut rig, &mut agent, stream, 2);
+    assert_eq!(unregistered(&rig), [Reason::HeartbeatTimeout]);
+    pass_while_sending(&mut rig, &mut agent, stream, 188);
+    assert_eq!(rig.text(client), "x".repeat(219));
+    pass_while_sending(&mut rig, &mut agent, stream, 35);
+    assert!(rig.closed.contains(&client) && rig.closed.contains(&agent.at));
+}
+
+#[test]
+fn short_write_timeout_closes_the_tunnel_in_a_one_way_outage() {
+    let (mut rig, mut agent, client, stream) = session(with_write_timeout(15));
+    rig.stall(agent.at);
+    rig.receive(client, b"ping");
+    pass_while_sending(&mut rig, &mut agent, stream, 15);
+    assert_eq!(unregistered(&rig), [Reason::WriteTimeout]);
+    assert!(rig.closed.contains(&agent.at));
+}
+
+#[test]
+fn short_write_timeout_closes_a_retired_tunnel() {
+    let (mut rig, agent, client, _) = session(with_write_timeout(25));
+    rig.stall(agent.at);
+    rig.receive(client, b"ping");
+    pass(&mut rig, 24);
+    assert_eq!(rig.workers[0].retired_tunnels().len(), 1);
+    pass(&mut rig, 2);
+    assert!(rig.closed.contains(&agent.at));
 }
 
 #[test]

@@ -107,7 +107,7 @@ impl Agent {
     }
 
     /// Processes the tunnel's actions and flushes its outbox. Returns whether any bytes were sent.
-    fn turn(&mut self, rig: &mut Rig) -> bool {
+    pub fn turn(&mut self, rig: &mut Rig) -> bool {
         while let Some(action) = self.tunnel.poll() {
             match action {
                 tunnel::Action::Rpc(rpc::Action::Opened { stream, head, .. }) => {

@@ -293,7 +293,8 @@ const TUNNEL: &[Key<Agent>] = &[
         name: "connect.write-timeout",
         value: "DURATION",
         default: "30s",
-        help: "Maximum time to wait for a server that has stopped reading from a tunnel, or off",
+        help: "Maximum time to wait for a server that has stopped reading from a tunnel, or off. A \
+               value of 30s or more can be extended for an agent's TCP connections and WebSockets",
         set: |a, text| timeout(text).map(|found| a.limits.tunnel_write_timeout = found),
     },
     Key {

@@ -351,7 +351,8 @@ const UPSTREAM: &[Key<Server>] = &[
         name: "upstream.timeout.write",
         value: "DURATION",
         default: "30s",
-        help: "Maximum time to wait for an agent or another node that has stopped reading",
+        help: "Maximum time to wait for an agent or another node that has stopped reading. A \
+               value of 30s or more can be extended for an agent's TCP connections and WebSockets",
         set: |s, text| timeout(text).map(|found| s.limits.tunnel_write_timeout = found),
     },
     Key {
