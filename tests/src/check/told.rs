@@ -148,7 +148,11 @@ fn is_expected_error(status: u16, query: &Query, run: &Run) -> bool {
 
 /// Returns whether, at time `at`, all faults have ended and the cluster has had time to converge.
 fn calm(run: &Run, at: Instant) -> bool {
-    let healed = Instant::ZERO + run.case.heal.0 + super::gossipers::bound(run);
+    // A drain waits for open connections, so it can outlast the fault phase.
+    let drains = run.instances.of(Role::Node).filter(|node| node.stop_requested.is_some());
+    let ends = drains.map(|node| node.ended.unwrap_or(at));
+    let last_change = ends.fold(Instant::ZERO + run.case.heal.0, Instant::max);
+    let healed = last_change + super::gossipers::bound(run);
     at >= healed && run.phase < Phase::Stopping && run.case.link.loss.millionths() == 0
 }
 
