@@ -143,16 +143,20 @@ fn is_expected_error(status: u16, query: &Query, run: &Run) -> bool {
     let alone = query.about.is_some() && lonely;
     let endpoint = status == 404 && query.path.contains("/endpoints/");
     let history = status == 501 && !run.case.shape.history;
-    nobody || gone || alone || endpoint || history
+    // A node that shuts down waits for its open connections, and is not ready in the meantime.
+    let asked = Member { role: Role::Node, at: query.to };
+    let is_draining = run.instances.of(Role::Node).any(|node| {
+        node.member == asked
+            && node.stop_requested.is_some_and(|at| at <= query.began)
+            && node.ended.is_none_or(|at| at >= query.began)
+    });
+    let not_ready = status == 503 && query.path.starts_with("/ready") && is_draining;
+    nobody || gone || alone || endpoint || history || not_ready
 }
 
 /// Returns whether, at time `at`, all faults have ended and the cluster has had time to converge.
 fn calm(run: &Run, at: Instant) -> bool {
-    // A drain waits for open connections, so it can outlast the fault phase.
-    let drains = run.instances.of(Role::Node).filter(|node| node.stop_requested.is_some());
-    let ends = drains.map(|node| node.ended.unwrap_or(at));
-    let last_change = ends.fold(Instant::ZERO + run.case.heal.0, Instant::max);
-    let healed = last_change + super::gossipers::bound(run);
+    let healed = Instant::ZERO + run.case.heal.0 + super::gossipers::bound(run);
     at >= healed && run.phase < Phase::Stopping && run.case.link.loss.millionths() == 0
 }
 
