@@ -363,13 +363,14 @@ impl Shared {
     }
 }
 
-/// Describes why a request failed. For body and write timeouts, the text names the agent's
-/// `service.timeout.*` keys, because the agent was waiting for the service.
+/// Describes why a request failed. For body and write timeouts, the text names the agent's keys.
+/// A write timeout can come from the connection to the service or from the tunnel.
 fn describe_failure(reason: Reason) -> String {
     if reason == Reason::BodyTimeout {
         "the response body timed out (service.timeout.body)".into()
     } else if reason == Reason::WriteTimeout {
-        "the service stopped reading (service.timeout.write)".into()
+        "the service (service.timeout.write) or server (connect.write-timeout) stopped reading"
+            .into()
     } else {
         reason.to_string()
     }
