@@ -29,7 +29,7 @@ pub(super) struct Heartbeat {
     pub(super) ping_sent_at: Option<Instant>,
     /// The number of heartbeats since a call was last active.
     pub(super) idle: u8,
-    /// Whether the tunnel has outlived a heartbeat or write timeout, and so accepts no new calls.
+    /// Whether the tunnel timed out, and stays open only for its TCP connections and WebSockets.
     pub(super) retired: bool,
     /// How many more pongs must arrive to show that the peer has received the last bytes of the
     /// TCP connections that have ended on this side.

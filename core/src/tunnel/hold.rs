@@ -36,10 +36,11 @@ impl Hold {
         is_stopping: bool,
     ) -> bool {
         let was_retired = tunnel.rpc.is_retired();
-        // A write timeout below the default is a request to fail fast.
+        // An operator who lowers the write timeout expects it to close the tunnel on time.
         let extends_writes =
             tunnel.rpc.limits.tunnel_write_timeout >= Limits::default().tunnel_write_timeout;
-        // If only the outgoing direction fails, the peer's frames postpone the heartbeat timeout.
+        // If only the outgoing direction fails, data still arrives and the heartbeat does not time
+        // out. The write timeout detects such an outage instead.
         let is_blocked =
             extends_writes && tunnel.ws.write_times_out(now) && tunnel.rpc.is_ping_overdue(now);
         if tunnel.rpc.is_spent() {

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, SERVER, SERVICE, data, pooled, up};
+use crate::kit::{Node, Rig, SERVER, SERVICE, data, pooled, settings, up};
 use pico_core::host::{Host as _, Input, Notice};
 use pico_core::id::{ConnId, StreamId};
 use pico_core::note::Note;
-use pico_core::rpc;
+use pico_core::{Limits, rpc};
 use std::time::Duration;
 
 fn change_network(rig: &mut Rig) {
@@ -15,7 +15,11 @@ fn change_network(rig: &mut Rig) {
 
 /// Opens a WebSocket to the service.
 fn session() -> (Rig, Node, StreamId, ConnId) {
-    let (mut rig, mut node) = up();
+    let (rig, node) = up();
+    session_on(rig, node)
+}
+
+fn session_on(mut rig: Rig, mut node: Node) -> (Rig, Node, StreamId, ConnId) {
     let call = node.call(&mut rig, "GET", &[("upgrade", "websocket")], false);
     let local = rig.dialed(SERVICE);
     rig.connect(local);
@@ -147,4 +151,18 @@ fn agent_does_not_return_to_a_tunnel_that_its_node_may_have_retired() {
     let (mut rig, mut node, ..) = session();
     refuse_move(&mut rig, &mut node);
     rig.online();
+}
+
+#[test]
+fn short_write_timeout_closes_a_tunnel_with_a_session() {
+    let limits = Limits { tunnel_write_timeout: Duration::from_secs(15), ..Limits::default() };
+    let mut rig = Rig::limited(settings(&["a"]), 1, limits);
+    let node = rig.online();
+    let (mut rig, node, _, local) = session_on(rig, node);
+    rig.stuck.push(node.conn);
+    rig.receive(local, b"ping");
+    rig.wait(Duration::from_secs(14));
+    assert!(!rig.closed.contains(&node.conn));
+    rig.wait(Duration::from_secs(1));
+    assert!(rig.closed.contains(&node.conn));
 }
