@@ -13,7 +13,7 @@ import (
 )
 
 // Version is the version of this library.
-const Version = "0.1.3"
+const Version = "0.1.4"
 
 // Config configures a [Client]. Only Server is required.
 type Config struct {
