@@ -10,7 +10,9 @@ pub(crate) mod race;
 pub(crate) mod recipient;
 
 pub use crate::fault::Fault;
-pub use app::{App, Held, Io, Protocol, Raw};
+pub use crate::port::Port;
+pub use crate::socket::{Event, Protocol};
+pub use app::{App, Held, Io, Raw};
 pub use notice::{ConnectionInfo, HandshakeFailure, Notice};
 
 use crate::id::{AskId, ConnId};
@@ -234,22 +236,6 @@ pub enum Input<L> {
     Letter(L),
 }
 
-/// An I/O event on the socket of one connection.
-#[derive(Debug)]
-pub enum Event {
-    /// Data arrived from the peer.
-    Received(BytesMut),
-    /// The peer sent a FIN.
-    Eof,
-    /// An unauthenticated FIN arrived, which an on-path attacker could have forged. See
-    /// [`Input::Truncated`].
-    Truncated,
-    /// The socket accepted this many bytes from the outbox.
-    Sent(usize),
-    /// The connection failed or could not be established.
-    Lost(Fault),
-}
-
 /// An operation that a [`Host`] requests from its driver.
 #[derive(Debug)]
 pub enum Action<L> {
@@ -382,21 +368,6 @@ pub(crate) fn retract_finish<L>(
 /// queued that the linear scan in [`close`] would be slow.
 pub(crate) const fn should_process_early(fed: usize, actions: usize) -> bool {
     fed >= BATCH && actions < 32 * BATCH
-}
-
-/// Identifies one of a node's listening ports.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Port {
-    /// The proxy port, for client requests.
-    Proxy,
-    /// The upstream port, for agent tunnels.
-    Upstream,
-    /// The admin port, for operators.
-    Admin,
-    /// The gossip port, for links from other nodes.
-    Gossip,
-    /// The port that redirects plaintext client requests to the [`Proxy`](Self::Proxy) port.
-    Redirect,
 }
 
 /// The transport of an outbound connection: plain TCP, the cluster's encryption, or TLS.

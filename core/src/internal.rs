@@ -168,8 +168,8 @@ pub mod proxy_protocol {
 
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
+    pub use crate::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::server::assembly::{Assembly, Stored};
-    pub use crate::server::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::server::message::{Message, ToDriver, ToNode, ToVerifier, ToWorker};
     pub use crate::server::node::Node;
     pub use crate::server::options::Options;

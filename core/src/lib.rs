@@ -300,16 +300,21 @@ extern crate alloc;
 
 mod acme;
 pub mod agent;
+mod answer;
 mod api;
 #[doc(hidden)]
 pub mod auth;
 mod backoff;
+mod bearer;
 mod call;
 mod challenges;
 mod client_hello;
 mod compat;
+mod counters;
 pub mod endpoints;
+mod error_page;
 pub mod event;
+mod exposition;
 mod fault;
 mod forward;
 #[doc(hidden)]
@@ -328,11 +333,13 @@ pub mod machine;
 mod management;
 pub mod note;
 pub mod outbox;
+mod port;
 mod private_link;
 mod protection;
 mod proxy_protocol;
 pub mod quotas;
 pub mod reason;
+mod rebinding;
 mod records;
 mod resume;
 pub mod routing;
@@ -340,6 +347,7 @@ pub mod rpc;
 pub mod seed;
 pub mod server;
 mod shared_map;
+mod socket;
 mod stream_map;
 mod tcp;
 #[doc(hidden)]

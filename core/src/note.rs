@@ -4,9 +4,8 @@
 pub use crate::fault::{AuthSchemes, ProxyError, TlsError};
 
 use crate::fault::Fault;
-use crate::gossip;
-use crate::host::Port;
 use crate::http1::Defect;
+use crate::port::Port;
 use crate::reason::Reason;
 use crate::routing::Place;
 use alloc::string::String;
@@ -341,15 +340,6 @@ pub enum Missing {
 fn hint(fault: Fault) -> &'static str {
     let silent = fault == Fault::TimedOut;
     if silent { "; check the address, and that both nodes have the same cluster.keys" } else { "" }
-}
-
-impl From<gossip::Missed> for Missing {
-    fn from(missed: gossip::Missed) -> Self {
-        match missed {
-            gossip::Missed::Oneself => Self::Oneself,
-            gossip::Missed::Stranger(cluster) => Self::Stranger(cluster),
-        }
-    }
 }
 
 /// A handshake or decryption error, which usually shows that a peer does not have the cluster keys.

@@ -2,14 +2,14 @@
 
 use super::message::Message;
 use super::status::Status;
+use crate::answer::{self, Reply};
+use crate::exposition::{About, Format, Written, negotiate_format};
 use crate::head::RequestHead;
 use crate::host::{Action, Address, App, Input, Io};
 use crate::http1::server as http1;
 use crate::id::{ConnId, WorkerId};
 use crate::reason::Reason;
-use crate::server::admit::host;
-use crate::server::answer::{self, Reply};
-use crate::server::status::{About, Format, Written, route};
+use crate::rebinding;
 use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
@@ -94,7 +94,7 @@ impl AdminPort {
         let route = match head.target().split(|byte| *byte == b'?').next().unwrap_or_default() {
             b"/health" => Route::Health,
             b"/ready" => Route::Ready,
-            b"/metrics" => Route::Metrics(route::format(head)),
+            b"/metrics" => Route::Metrics(negotiate_format(head)),
             _ => return Err(answer::error_response(Reason::NotFound, "")),
         };
         if head.method != Method::GET && head.method != Method::HEAD {
@@ -102,7 +102,8 @@ impl AdminPort {
             head.fields.set(b"allow", b"GET, HEAD");
             return Err((head, body));
         }
-        let allowed = self.options.hosts.as_ref().is_none_or(|names| host::is_allowed(head, names));
+        let allowed =
+            self.options.hosts.as_ref().is_none_or(|names| rebinding::is_allowed(head, names));
         if !allowed && matches!(route, Route::Metrics(_)) {
             return Err(answer::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
         }

@@ -16,7 +16,7 @@ mod retry;
 mod trail;
 
 pub(crate) use body::Body;
-pub(crate) use record::{Outcome, Record, is_open_ended, path, text, unchecked_path};
+pub(crate) use record::{Outcome, Record, is_open_ended, path};
 pub(crate) use remainder::Remainder;
 
 use crate::head::RequestHead;

@@ -1,6 +1,6 @@
 //! Per-call data for the access log and metrics.
 
-use crate::head::{RequestHead, ResponseHead};
+use crate::head::{RequestHead, ResponseHead, text, unchecked_path};
 use crate::note;
 use crate::reason::Reason;
 use crate::routing::Place;
@@ -163,18 +163,4 @@ pub(crate) fn path(head: &RequestHead) -> String {
         return text(unchecked_path(target));
     }
     text(target.split(|byte| *byte == b'?').next().unwrap_or_default())
-}
-
-/// Returns the part of a possibly malformed request target that can be logged. A target that may
-/// contain user information is omitted entirely, because a password can contain any delimiter.
-pub(crate) fn unchecked_path(target: &[u8]) -> &[u8] {
-    let path = target.split(|byte| b"?#".contains(byte)).next().unwrap_or_default();
-    let has_authority = !path.starts_with(b"/") || path.starts_with(b"//") || path.contains(&b':');
-    if has_authority && target.contains(&b'@') { b"[redacted]" } else { path }
-}
-
-/// Converts header bytes to a string for logging, replacing invalid UTF-8.
-pub(crate) fn text(bytes: &[u8]) -> String {
-    // Try the strict conversion first: `from_utf8_lossy` takes twice as long on valid input.
-    core::str::from_utf8(bytes).map_or_else(|_| String::from_utf8_lossy(bytes).into(), String::from)
 }

@@ -2,7 +2,8 @@
 
 use super::hashes::{InvalidUser, Password, PasswordHash};
 use super::passwords::{Digest, PasswordCheck};
-use crate::auth::{EndpointPattern, credentials};
+use crate::auth::EndpointPattern;
+use crate::bearer::credentials;
 use crate::head::Fields;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};

@@ -13,6 +13,7 @@ use super::settings::{Pace, Settings};
 use super::spread::Spread;
 use super::wire::{CLUSTER_MAX, VERSION};
 use crate::id::{AskId, Boot};
+use crate::note::Missing;
 use crate::routing::EndpointId;
 use crate::seed::{Dice, Seed};
 use crate::throttle::Throttle;
@@ -151,6 +152,15 @@ pub enum Missed {
     Oneself,
     /// The address belongs to a node of another cluster, whose name is given.
     Stranger(String),
+}
+
+impl From<Missed> for Missing {
+    fn from(missed: Missed) -> Self {
+        match missed {
+            Missed::Oneself => Self::Oneself,
+            Missed::Stranger(cluster) => Self::Stranger(cluster),
+        }
+    }
 }
 
 /// Cumulative gossip counters.

@@ -5,10 +5,12 @@
 
 mod fields;
 mod static_table;
+mod values;
 
 pub use fields::Fields;
 pub(crate) use fields::{Line, Span, same_name};
 pub(crate) use static_table::KnownName;
+pub(crate) use values::{address, quality, text, thousandths, unchecked_path};
 
 use crate::reason::Reason;
 use core::net::Ipv6Addr;

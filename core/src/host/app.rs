@@ -43,7 +43,7 @@
 //! # is_host(Server::default());
 //! ```
 
-use super::{Action, Event, Fault, Host, Input, Interest, Wire, close};
+use super::{Action, Event, Fault, Host, Input, Interest, Protocol, Wire, close};
 use crate::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::machine::Machine;
 use crate::outbox::Outbox;
@@ -54,33 +54,6 @@ use bytes::Buf as _;
 use core::fmt;
 use core::net::SocketAddr;
 use core::ops::{Deref, DerefMut};
-
-/// A state machine that implements a protocol on one connection, such as an HTTP/1 client.
-pub trait Protocol: Machine<Input: From<Event>> {
-    /// Returns the bytes waiting to be written to the connection.
-    fn outbox(&self) -> &Outbox;
-
-    /// Returns how many bytes the machine can accept from the connection now.
-    fn room(&self) -> usize {
-        READ_MAX
-    }
-
-    /// Returns `true` if `action` requests a FIN after the queued output.
-    fn finishes(_action: &Self::Action) -> bool {
-        false
-    }
-
-    /// Returns `true` if `action` is the machine's final action, after which its socket is closed.
-    fn closes(_action: &Self::Action) -> bool {
-        false
-    }
-
-    /// Returns `true` if closing the connection now would discard unsent data, or if closing it
-    /// already did.
-    fn is_cut(&self) -> bool {
-        !self.outbox().is_empty()
-    }
-}
 
 /// A pass-through [`Protocol`]: the [`App`] receives the socket's events unchanged and writes to
 /// the outbox directly.
@@ -414,6 +387,3 @@ impl<A: App> DerefMut for Held<A> {
         &mut self.own
     }
 }
-
-/// The default read capacity of a [`Protocol`], in bytes.
-const READ_MAX: usize = 64 * 1024;

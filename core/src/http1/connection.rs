@@ -141,9 +141,9 @@ pub(super) trait CommonAction: PartialEq {
 /// the input for `Event::Truncated`.
 macro_rules! impl_protocol {
     ($side:ident, $truncated:ident) => {
-        impl From<$crate::host::Event> for super::$side::Input {
-            fn from(event: $crate::host::Event) -> Self {
-                use $crate::host::Event;
+        impl From<$crate::socket::Event> for super::$side::Input {
+            fn from(event: $crate::socket::Event) -> Self {
+                use $crate::socket::Event;
                 match event {
                     Event::Received(bytes) => Self::Received(bytes),
                     Event::Eof => Self::Eof,
@@ -154,7 +154,7 @@ macro_rules! impl_protocol {
             }
         }
 
-        impl $crate::host::Protocol for super::$side::Machine {
+        impl $crate::socket::Protocol for super::$side::Machine {
             fn finishes(action: &Self::Action) -> bool {
                 *action == Self::Action::Finish
             }

@@ -2,10 +2,9 @@
 //! section 8).
 
 use super::connection::Side;
-use crate::call::{text, unchecked_path};
 use crate::head::{
-    Fields, RequestHead, ResponseHead, Span, valid_authority, valid_name, valid_phrase,
-    valid_target,
+    Fields, RequestHead, ResponseHead, Span, text, unchecked_path, valid_authority, valid_name,
+    valid_phrase, valid_target,
 };
 use crate::http1::{escape, framing, rules};
 use crate::limits::Limits;

@@ -5,7 +5,7 @@ use super::token::{self, Claims, ISSUER};
 use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
 use crate::auth::index::{Index, earliest_issue};
 use crate::auth::{EndpointPattern, Grant, Revoked, RevokedName};
-use crate::host::Port;
+use crate::port::Port;
 use crate::reason::Reason;
 use alloc::string::String;
 use alloc::sync::Arc;

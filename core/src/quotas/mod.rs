@@ -12,8 +12,8 @@ pub(crate) use holdings::Holdings;
 pub(crate) use rates::Rates;
 
 use crate::auth::RevokedName;
-use crate::host::Port;
 use crate::id::{ConnId, WorkerId};
+use crate::port::Port;
 use crate::routing::EndpointId;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};

@@ -1,6 +1,6 @@
 //! The frame format, and reassembly of frames that arrive in several reads.
 
-use crate::auth::TOKEN_MAX;
+use crate::bearer::TOKEN_MAX;
 use crate::id::StreamId;
 use crate::reason::Reason;
 use crate::varint;

@@ -32,7 +32,7 @@ mod word;
 pub use machine::Machine;
 pub use word::{Reset, Word};
 
-use crate::auth::Token;
+use crate::bearer::Token;
 use crate::head::RequestHead;
 use crate::id::{Boot, StreamId};
 use crate::reason::Reason;

@@ -5,7 +5,7 @@ use super::machine::{ConnectionState, Drain, Machine};
 use super::outgoing::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
 use super::{Action, Reset, Word, block, hello};
-use crate::auth::Token;
+use crate::bearer::Token;
 use crate::head::valid_target;
 use crate::id::{Boot, StreamId};
 use crate::outbox::split_front;

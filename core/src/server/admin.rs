@@ -20,9 +20,9 @@ pub(super) use routes::peer_request;
 pub(super) use tenant_rates::TenantRates;
 
 use super::admit::Admission;
-use super::answer::{self, Reply};
 use super::check::{Check, Decision};
 use super::connection::{Action, Connection, Inactivity, Role, Step};
+use crate::answer::{self, Reply};
 use crate::host::{Event, Port};
 use crate::http1::server as http1;
 use crate::machine::Machine as _;

@@ -5,7 +5,6 @@
 //! the decision is made, so an asynchronous decision changes only the timing of the response.
 
 mod endpoint;
-pub(crate) mod host;
 mod login;
 mod tcp;
 
@@ -25,6 +24,7 @@ use crate::id::Boot;
 use crate::limits::Limits;
 use crate::protection::{self, Protection};
 use crate::reason::Reason;
+use crate::rebinding;
 use crate::resume::handshake::Secret;
 use crate::routing::{EndpointId, HEADER};
 use crate::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, call};
@@ -119,7 +119,7 @@ impl Admission {
 
     /// Returns whether the admin port accepts the host to which a request is addressed.
     pub(super) fn allows_admin_host(&self, head: &RequestHead) -> bool {
-        self.options.admin_hosts.as_ref().is_none_or(|names| host::is_allowed(head, names))
+        self.options.admin_hosts.as_ref().is_none_or(|names| rebinding::is_allowed(head, names))
     }
 
     /// Returns the routing key of a registration that is refused because the node is draining.
@@ -218,7 +218,7 @@ impl Admission {
         let limit_reached = self.full.is_some() || self.limit_reached;
         // Nodes address each other by IP address and never send `Origin`, unlike a web page.
         let is_browser = head.fields.get("origin").is_some()
-            || self.options.check_gossip_host && !host::is_allowed(head, &[]);
+            || self.options.check_gossip_host && !rebinding::is_allowed(head, &[]);
         let allowed = if is_browser {
             Err(Reason::Forbidden)
         } else if limit_reached {

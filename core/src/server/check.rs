@@ -5,8 +5,8 @@
 
 use super::access::Access;
 use super::admin::Request;
-use super::answer::Reply;
 use super::status::Page;
+use crate::answer::Reply;
 use crate::auth::Token;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::host::Port;

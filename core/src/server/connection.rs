@@ -3,7 +3,6 @@
 use super::access::Access;
 use super::admin::{self, AdminConnection};
 use super::admit::Admission;
-use super::answer::Reply;
 use super::check::{Check, Decision};
 use super::client::{http1::Http1Connection, http2::Http2Connection, tcp::TcpConnection};
 use super::message::{CallId, PendingCall};
@@ -11,6 +10,7 @@ use super::shortcuts::{self, splice::SpliceHalf};
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
+use crate::answer::Reply;
 use crate::auth::{Revocation, RevokedName, Token};
 use crate::call::{Call, Outcome, Placement, Remainder};
 use crate::head::ResponseHead;

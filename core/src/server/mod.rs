@@ -15,7 +15,6 @@ mod access;
 pub(crate) mod acme_client;
 pub(crate) mod admin;
 pub(crate) mod admit;
-pub(crate) mod answer;
 pub(crate) mod assembly;
 mod bandwidth;
 pub(crate) mod certificates;
@@ -25,7 +24,6 @@ pub(crate) mod cluster_query;
 mod connection;
 mod counts;
 pub(crate) mod domains;
-pub(crate) mod error_page;
 pub(crate) mod login;
 pub(crate) mod management;
 pub(crate) mod message;
@@ -43,16 +41,16 @@ mod traffic;
 mod tunnel;
 pub(crate) mod worker;
 
+#[doc(hidden)]
+pub use crate::counters::{ByReason, Statuses};
 pub use counts::Counts;
 #[doc(hidden)]
 pub use message::{CallId, PendingCall};
 pub use node::Membership;
-pub(crate) use settings::address;
 pub use settings::{Rebalance, Settings};
 #[doc(hidden)]
 pub use tally::{
-    ByReason, Calls, Histogram, LinkState, LinkTally, PortTally, Ports, Relayed, Requests,
-    Statuses, Tally, Tunnels,
+    Calls, Histogram, LinkState, LinkTally, PortTally, Ports, Relayed, Requests, Tally, Tunnels,
 };
 
 pub use crate::compat::letter::Letter;

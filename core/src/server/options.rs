@@ -1,7 +1,7 @@
 //! Node settings that are not part of the stable API.
 
-use super::error_page::ErrorPage;
 use super::settings::Settings;
+use crate::error_page::ErrorPage;
 use crate::head::Fields;
 use crate::host::Port;
 use crate::management::token::InviteWriter;

@@ -2,7 +2,7 @@
 
 use super::status::{About, Write};
 use crate::endpoints::EndpointRules;
-use crate::head::Fields;
+use crate::head::{Fields, address};
 use crate::host::Port;
 use crate::id::Boot;
 use crate::limits::Limits;
@@ -12,7 +12,7 @@ use crate::rpc;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use core::net::{IpAddr, SocketAddr};
+use core::net::IpAddr;
 use core::time::Duration;
 use ipnet::IpNet;
 
@@ -123,14 +123,6 @@ impl Settings {
         let agent = concat!("pico/", env!("CARGO_PKG_VERSION")).into();
         rpc::Identity { id: self.node_id.clone(), agent }
     }
-}
-
-/// Parses an IP address from a forwarding header. Some proxies append the port.
-pub(crate) fn address(text: &[u8]) -> Option<IpAddr> {
-    let text = core::str::from_utf8(text).ok()?;
-    let with_port = || text.parse().map(|address: SocketAddr| address.ip());
-    let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
-    bare.parse().or_else(|_| with_port()).ok().map(|address: IpAddr| address.to_canonical())
 }
 
 impl Default for Settings {

@@ -1,9 +1,9 @@
 //! The part of a node's configuration that can change at run time.
 
 use super::certificates::Row;
-use super::error_page::ErrorPage;
 use crate::challenges::HttpChallenges;
 use crate::endpoints::EndpointRules;
+use crate::error_page::ErrorPage;
 use crate::management::{Registry, owner};
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -3,7 +3,6 @@
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::http1::rules;
 use crate::proxy_protocol::Addresses;
-use crate::routing::EndpointId;
 use alloc::format;
 use alloc::string::ToString as _;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -21,7 +20,7 @@ pub(crate) struct Origin {
 }
 
 /// Builds the request that asks an agent to connect to its service.
-pub(crate) fn request(endpoint: &EndpointId, origin: Origin, request_id: &str) -> RequestHead {
+pub(crate) fn request(endpoint: &str, origin: Origin, request_id: &str) -> RequestHead {
     let Origin { peer, client, local } = origin;
     let ip = client.unwrap_or(UNKNOWN.ip());
     let source = SocketAddr::new(ip, if ip == peer.ip().to_canonical() { peer.port() } else { 0 });
@@ -33,7 +32,7 @@ pub(crate) fn request(endpoint: &EndpointId, origin: Origin, request_id: &str) -
     fields.push(rules::CLIENT.as_bytes(), client.as_bytes());
     fields.push(rules::ADDRESSES.as_bytes(), format!("{source} {local}").as_bytes());
     fields.push(b"x-request-id", request_id.as_bytes());
-    RequestHead::new(Method::CONNECT, endpoint.as_str().as_bytes(), fields)
+    RequestHead::new(Method::CONNECT, endpoint.as_bytes(), fields)
 }
 
 /// Returns whether a request on a tunnel or link opens a TCP call. A node never forwards a client's

@@ -1,12 +1,12 @@
 //! One socket of a forwarded TCP connection.
 
 use super::websocket::{Message, WebSocket};
-use crate::host::Event;
 use crate::limits::Limits;
 use crate::machine::{Machine as _, next_action};
 use crate::outbox::{Outbox, split_front, unpin};
 use crate::reason::Reason;
 use crate::seed::Seed;
+use crate::socket::Event;
 use crate::time::Instant;
 use crate::ws;
 use alloc::boxed::Box;

@@ -18,7 +18,6 @@ pub use crate::compat::aliases::Shake;
 pub use crate::compat::aliases::Shaken;
 
 use self::send_budget::{BUDGET_DEFAULT, SendBudget};
-use crate::host::Event;
 use crate::id::StreamId;
 use crate::limits::Limits;
 use crate::machine::{Machine as _, next_action};
@@ -27,6 +26,7 @@ use crate::protection::AccessReport;
 use crate::reason::Reason;
 use crate::rpc::{Reset, Word};
 use crate::seed::Seed;
+use crate::socket::Event;
 use crate::time::{Instant, Monotonic};
 use crate::{rpc, ws};
 use alloc::boxed::Box;

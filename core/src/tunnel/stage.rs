@@ -1,11 +1,11 @@
 //! The lifecycle of a tunnel on either side: opening handshake, open, and closed.
 
 use super::{ClientHandshake, Input, Machine};
-use crate::host::Event;
 use crate::machine::Machine as _;
 use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::rpc;
+use crate::socket::Event;
 use crate::time::Instant;
 use alloc::boxed::Box;
 use core::time::Duration;

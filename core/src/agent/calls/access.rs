@@ -3,18 +3,17 @@
 use super::link::{self, Presented};
 use crate::agent::gate::{Gate, Visitor};
 use crate::agent::listeners::Listener;
-use crate::call::text;
+use crate::answer;
+use crate::answer::Reply;
 use crate::endpoints::authentication::is_preflight;
 use crate::endpoints::passwords::PasswordCheck;
 use crate::endpoints::{
     Access, EndpointRule, Lookup, Refused, basic_challenge, basic_credentials, look_up,
 };
-use crate::head::{Fields, RequestHead, ResponseHead};
+use crate::head::{Fields, RequestHead, ResponseHead, address, text};
 use crate::http1::rules;
 use crate::login::{AllowList, Identity, cookie, wire};
 use crate::reason::Reason;
-use crate::server::answer::Reply;
-use crate::server::{address, answer};
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::vec::Vec;

@@ -14,11 +14,12 @@ use crate::agent::listeners::{ListenerKey, Listeners};
 use crate::agent::message::Message;
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
+use crate::answer::Reply;
 use crate::call::{self, Record, Response};
 use crate::endpoints::authentication::strip_preflight_response;
 use crate::endpoints::passwords::{PasswordCheck, Progress};
 use crate::endpoints::{Refused, basic_challenge};
-use crate::head::{Fields, RequestHead, ResponseHead};
+use crate::head::{Fields, RequestHead, ResponseHead, text};
 use crate::host::recipient::Recipient;
 use crate::host::{Action, Fault};
 use crate::http1::{Cause, Defect, framing, rules};
@@ -28,7 +29,6 @@ use crate::note::Note;
 use crate::reason::Reason;
 use crate::resume::handshake::{Secret, Ticket};
 use crate::rpc::{self, Reset, Word};
-use crate::server::answer::Reply;
 use crate::varint::{narrow, wide};
 use crate::{tcp, tunnel};
 use alloc::boxed::Box;
@@ -209,11 +209,10 @@ impl<'a> Callers<'a> {
 
     /// Creates the access log record for a request.
     fn record(&self, head: &RequestHead, http2: bool) -> Record {
-        let id = head.fields.get("x-request-id").map(call::text).unwrap_or_default();
+        let id = head.fields.get("x-request-id").map(text).unwrap_or_default();
         let mut record = Record::new(self.io.now(), id, Some(head.method.clone()));
         record.http2 = http2;
-        record.path =
-            if self.calls.log_queries { call::text(head.target()) } else { call::path(head) };
+        record.path = if self.calls.log_queries { text(head.target()) } else { call::path(head) };
         if tcp::call::is_request(head) {
             record.path = tcp::call::addresses(head).source.to_string();
         }

@@ -1,13 +1,12 @@
 //! Checks requests against a listener's private link (`spec/private-links.md`).
 
 use super::access::Denial;
-use crate::call::text;
-use crate::head::{Fields, RequestHead};
+use crate::answer;
+use crate::error_page::{ErrorPage, is_navigation};
+use crate::head::{Fields, RequestHead, text};
 use crate::http1::rules;
 use crate::private_link::PrivateLink;
 use crate::reason::Reason;
-use crate::server::answer;
-use crate::server::error_page::{ErrorPage, is_navigation};
 use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::format;

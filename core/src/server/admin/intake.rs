@@ -2,6 +2,7 @@
 
 use super::routes::{Route, is_for_tenants, route};
 use super::{Caller, Request};
+use crate::answer::{self, Reply};
 use crate::auth::Token;
 use crate::auth::invite::contains_invite;
 use crate::head::{Fields, ResponseHead};
@@ -10,7 +11,6 @@ use crate::http1::{framing, server as http1};
 use crate::management::token::is_credential;
 use crate::reason::Reason;
 use crate::server::admit::Admission;
-use crate::server::answer::{self, Reply};
 use crate::server::check::Decision;
 use crate::server::status::Page;
 use crate::time::Instant;

@@ -1,10 +1,10 @@
 //! A worker's requests that wait for the control plane, and the rendering of their responses.
 
 use super::{Operation, Request, Response};
+use crate::answer::{self, Reply};
 use crate::id::{AskId, ConnId, WorkerId};
 use crate::limits::Limits;
 use crate::reason::Reason;
-use crate::server::answer::{self, Reply};
 use crate::server::cluster_query::Job;
 use crate::server::shares::Shares;
 use crate::server::status::details::{Details, Render};

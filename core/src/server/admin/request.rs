@@ -1,9 +1,9 @@
 //! The requests that a worker passes to the control plane, and their responses.
 
+use crate::answer::Reply;
 use crate::auth::Grant;
 use crate::id::{AskId, WorkerId};
 use crate::reason::Reason;
-use crate::server::answer::Reply;
 use crate::server::cluster_query::Job;
 use crate::server::management::Command;
 use crate::server::node::revocations::Edit;

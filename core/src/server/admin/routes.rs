@@ -3,14 +3,15 @@
 use super::scopes::allows_tenants;
 use super::{Caller, Operation, Request};
 use crate::acme::certificate_name;
+use crate::answer::{self, Reply};
 use crate::auth::invite::contains_invite;
 use crate::auth::jwt::contains_jwt;
 use crate::auth::{Revocation, Revoked, RevokedName};
+use crate::exposition::negotiate_format;
 use crate::gossip::NodeId;
 use crate::head::{Fields, RequestHead};
 use crate::reason::Reason;
 use crate::routing::EndpointId;
-use crate::server::answer::{self, Reply};
 use crate::server::cluster_query::{
     ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
     percent_decoded,
@@ -21,7 +22,6 @@ use crate::server::management::{
 use crate::server::node::revocations::Edit;
 use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
-use crate::server::status::route::format;
 use crate::server::status::{Page, Paging, Query, tunnel_key};
 use crate::server::traffic;
 use crate::wall::Wall;
@@ -223,7 +223,7 @@ fn run(query: StatusQuery, node: Option<String>) -> Route {
 
 fn metrics(target: &Target<'_>) -> Route {
     let mut query = StatusQuery::new(Query::Metrics);
-    query.format = format(target.head);
+    query.format = negotiate_format(target.head);
     run(query, None)
 }
 

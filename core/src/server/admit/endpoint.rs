@@ -1,6 +1,7 @@
 //! Applies the endpoint rules to a client request (`spec/access.md`).
 
 use super::{Admission, TOKEN_FIELD};
+use crate::answer::{self, Reply};
 use crate::auth::{EndpointPattern, Token};
 use crate::challenges::Verdict;
 use crate::endpoints::passwords::PasswordCheck;
@@ -14,7 +15,6 @@ use crate::note::Note;
 use crate::quotas::Quota;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, endpoint_by_header, endpoint_by_host};
-use crate::server::answer::{self, Reply};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;

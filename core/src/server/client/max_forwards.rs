@@ -1,10 +1,10 @@
 //! Hop limits: `Max-Forwards` (RFC 9110, section 7.6.2) and loop detection (RFC 8586).
 
 use super::forward::{CDN_LOOP_ID, version_of};
+use crate::answer::{self, Reply};
 use crate::head::{RequestHead, elements};
 use crate::http1::rules;
 use crate::reason::Reason;
-use crate::server::answer::{self, Reply};
 use alloc::format;
 use alloc::vec::Vec;
 use http::{Method, Version};

@@ -1,8 +1,8 @@
 //! The host names on which users can log in.
 
+use crate::error_page::is_navigation;
 use crate::head::RequestHead;
 use crate::routing::{EndpointId, Hosts, PublicUrl, host_name, host_of};
-use crate::server::error_page::is_navigation;
 use crate::varint::{self, Cursor};
 use alloc::format;
 use alloc::string::String;

@@ -1,8 +1,8 @@
 //! The results of the management API's handlers.
 
+use crate::answer::{self, Reply};
 use crate::reason::Reason;
 use crate::server::admin::Response;
-use crate::server::answer::{self, Reply};
 use crate::server::cluster_query::Refusal;
 use alloc::boxed::Box;
 use alloc::format;

@@ -1,14 +1,14 @@
 //! `GET /usage` (`spec/usage.md`).
 
 use super::{Error, Output, Transaction};
+use crate::answer;
 use crate::api::management::Usage;
+use crate::head::quality;
 use crate::management::{tenant_name, usage};
 use crate::reason::Reason;
 use crate::records::{Kind, Record};
-use crate::server::answer;
 use crate::server::cluster_query::Parameters;
 use crate::server::status::Paging;
-use crate::server::status::route::quality;
 use crate::traffic::Totals;
 use crate::varint::{narrow, wide};
 use crate::wall::Wall;

@@ -2,12 +2,12 @@
 //! (`spec/scopes.md`).
 
 use super::Node;
+use crate::answer;
 use crate::history::{Deletion, Input};
 use crate::machine::Machine as _;
 use crate::management::{Registry, TenantState};
 use crate::reason::Reason;
 use crate::server::admin::{Request, Response};
-use crate::server::answer;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 

@@ -9,6 +9,7 @@ pub(crate) mod query;
 pub(crate) mod route;
 
 pub use crate::event::ShortcutKind;
+pub use crate::exposition::{About, Format, Written};
 pub(super) use paging::listing;
 pub use paging::{Listing, Paging};
 pub(super) use route::{PREFIX, target, tunnel_key};
@@ -159,24 +160,6 @@ pub struct Metrics {
     pub numbers: Numbers,
 }
 
-/// Information about the running program.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(alias = "BuildInfo")]
-pub struct About {
-    /// The program's version.
-    pub version: &'static str,
-    /// The name of the async runtime that the program uses.
-    pub runtime: &'static str,
-    /// The start time, in milliseconds since the Unix epoch.
-    pub started_ms: u64,
-}
-
-impl Default for About {
-    fn default() -> Self {
-        Self { version: env!("CARGO_PKG_VERSION"), runtime: "", started_ms: 0 }
-    }
-}
-
 /// One entry in the list of the cluster's nodes.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeRow {
@@ -287,15 +270,6 @@ pub enum Report {
     Revoked(Revocation, usize),
 }
 
-/// The exposition format for metrics.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Format {
-    /// Prometheus text, version 0.0.4.
-    Prometheus,
-    /// `OpenMetrics` text, version 1.0.0.
-    OpenMetrics,
-}
-
 /// A page that the admin port serves.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Page<'a> {
@@ -309,16 +283,6 @@ pub enum Page<'a> {
     Description,
     /// The result of a query, and the name of the node that produced it.
     Report(&'a str, &'a Report),
-}
-
-/// A rendered admin page.
-#[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(alias = "RenderedPage")]
-pub struct Written {
-    /// The media type for the `Content-Type` header.
-    pub kind: &'static str,
-    /// The response body.
-    pub bytes: Bytes,
 }
 
 /// A pure function that renders an admin page. The shell supplies it, so the core contains no

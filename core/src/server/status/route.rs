@@ -1,7 +1,6 @@
 //! The parts of request targets and headers that status queries use.
 
-use super::{Format, Paging, Query};
-use crate::head::{RequestHead, elements};
+use super::{Paging, Query};
 use crate::id::WorkerId;
 use crate::routing::EndpointId;
 use alloc::format;
@@ -31,59 +30,6 @@ pub(in crate::server) fn target(query: &Query) -> String {
         Query::Revocations(paging) => listed("revocations", paging),
         Query::Endpoint(endpoint) => format!("{PREFIX}/status/endpoints/{endpoint}"),
         Query::Gossip => format!("{PREFIX}/status/gossip"),
-    }
-}
-
-/// Negotiates the metrics format from the `Accept` header (RFC 9110, section 12.5.1). The format is
-/// Prometheus text unless the client explicitly accepts `OpenMetrics`.
-pub(crate) fn format(head: &RequestHead) -> Format {
-    let (mut open, mut text) = (0, 0);
-    for element in head.fields.all("accept").flat_map(elements) {
-        let element = core::str::from_utf8(element).unwrap_or_default();
-        let mut parts = element.split(';').map(str::trim);
-        let kind = parts.next().unwrap_or_default().to_ascii_lowercase();
-        let mut weight = 1_000;
-        let mut ours = true;
-        for (name, value) in parts.filter_map(|part| part.split_once('=')) {
-            match name.trim() {
-                "q" | "Q" => weight = thousandths(value.trim()),
-                "version" => ours = value.trim().trim_matches('"') == "1.0.0",
-                _ => {}
-            }
-        }
-        match kind.as_str() {
-            "application/openmetrics-text" if ours => open = weight.max(open),
-            "text/plain" | "text/*" => text = weight.max(text),
-            _ => {}
-        }
-    }
-    if open > 0 && open >= text { Format::OpenMetrics } else { Format::Prometheus }
-}
-
-/// Returns the quality, in thousandths, with which the `Accept` header names a media type.
-pub(in crate::server) fn quality(head: &RequestHead, media_type: &str) -> u32 {
-    let weights = head.fields.all("accept").flat_map(elements).filter_map(|element| {
-        let mut parts = core::str::from_utf8(element).ok()?.split(';').map(str::trim);
-        parts.next().filter(|kind| kind.eq_ignore_ascii_case(media_type))?;
-        let weight = parts.find_map(|part| part.strip_prefix(['q', 'Q'])?.strip_prefix('='));
-        Some(weight.map_or(1_000, thousandths))
-    });
-    weights.max().unwrap_or(0)
-}
-
-/// Parses a quality value (RFC 9110, section 12.4.2) into thousandths. An invalid value counts as
-/// 0.
-fn thousandths(text: &str) -> u32 {
-    let (whole, part) = text.split_once('.').unwrap_or((text, ""));
-    let digits = part.bytes().all(|b| b.is_ascii_digit()) && part.len() <= 3;
-    let part = (0..3).fold(0, |sum, at| {
-        let digit = part.as_bytes().get(at).map_or(0, |b| u32::from(b.wrapping_sub(b'0')));
-        sum * 10 + if digits { digit } else { 0 }
-    });
-    match whole {
-        "0" if digits => part,
-        "1" => 1_000,
-        _ => 0,
     }
 }
 

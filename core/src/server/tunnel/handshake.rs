@@ -5,6 +5,7 @@
 //! [`refuse`](ServerHandshake::refuse), [`read`](ServerHandshake::read) or
 //! [`into_tunnel`](ServerHandshake::into_tunnel).
 
+use crate::answer::Reply;
 use crate::gossip::CONSULT_MAX;
 use crate::head::ResponseHead;
 use crate::http1::server as http1;
@@ -14,7 +15,6 @@ use crate::outbox::Outbox;
 use crate::reason::Reason;
 use crate::seed::Seed;
 use crate::server::admit::PeerQuery;
-use crate::server::answer::Reply;
 use crate::server::connection::Inactivity;
 use crate::time::Instant;
 use crate::tunnel::{self, stage::Handshake};

@@ -3,6 +3,7 @@
 use super::agent::AgentConnection;
 use super::handshake::{self, ServerHandshake};
 use super::held_resets::{HeldResets, Sender};
+use crate::answer::{self, Reply};
 use crate::call::{self, Call, Caller, Placement, Record};
 use crate::head::{Fields, RequestHead, ResponseHead};
 use crate::host::{Event, Port};
@@ -18,7 +19,6 @@ use crate::rpc::{self, Reset, Word};
 use crate::seed::Seed;
 use crate::server::admin;
 use crate::server::admit::{self, Admission, PeerQuery};
-use crate::server::answer::{self, Reply};
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::shortcuts::{self, AGENT_ADDRESS};

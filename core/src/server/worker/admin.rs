@@ -2,11 +2,11 @@
 //! to queries, and delivers the responses.
 
 use super::Worker;
+use crate::answer::{self, Reply};
 use crate::id::{AskId, ConnId, WorkerId};
 use crate::reason::Reason;
 use crate::routing::{EndpointId, TenantFilter};
 use crate::server::admin::{Asker, Request, Response};
-use crate::server::answer::{self, Reply};
 use crate::server::check::Decision;
 use crate::server::cluster_query::Context;
 use crate::server::message::ToNode;

@@ -2,6 +2,7 @@
 
 use super::Worker;
 use super::tokens::{Lookup, Share};
+use crate::answer;
 use crate::auth::{Grant, Token};
 use crate::endpoints::passwords::{PasswordResult, Progress};
 use crate::host::Port;
@@ -10,7 +11,6 @@ use crate::management::grants;
 use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::server::access::Access;
-use crate::server::answer;
 use crate::server::check::{Check, Decision};
 use crate::server::message::{ToDriver, ToVerifier};
 use crate::time::Instant;

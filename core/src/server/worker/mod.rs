@@ -28,7 +28,6 @@ mod traffic;
 
 use super::admin::{AdminConnection, OpenRequests, Renderer};
 use super::admit::{self, Admission};
-use super::answer;
 use super::assembly::Assembly;
 use super::bandwidth::Shaper;
 use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
@@ -41,6 +40,7 @@ use super::snapshot::Snapshot;
 use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
+use crate::answer;
 use crate::call::Remainder;
 use crate::endpoints::passwords::Passwords;
 use crate::event::{self, Events};

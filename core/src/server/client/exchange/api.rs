@@ -2,6 +2,7 @@
 
 use super::checks::{PendingRequest, Suspended};
 use super::{Exchange, Reuse};
+use crate::answer::{self, Reply};
 use crate::call;
 use crate::head::RequestHead;
 use crate::host::Port;
@@ -11,7 +12,6 @@ use crate::reason::Reason;
 use crate::routing::HEADER;
 use crate::rpc::Word;
 use crate::server::admin::{Intake, Next};
-use crate::server::answer::{self, Reply};
 use crate::server::check::{Check, Decision};
 use crate::server::client::Client;
 use crate::server::connection::Action;

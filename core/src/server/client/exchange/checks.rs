@@ -3,6 +3,7 @@
 
 use super::tokens::Operation;
 use super::{Exchange, tcp};
+use crate::answer::Reply;
 use crate::auth::Token;
 use crate::call::Record;
 use crate::head::RequestHead;
@@ -11,7 +12,6 @@ use crate::reason::Reason;
 use crate::routing::EndpointId;
 use crate::server::admin::Intake;
 use crate::server::admit::{Credentials, Refusal};
-use crate::server::answer::Reply;
 use crate::server::check::{Check, Decision, LoginStep, TENANT_RATE};
 use crate::server::client::Client;
 use crate::server::connection::{Action, Admitted};

@@ -1,12 +1,12 @@
 //! The format of error responses: a gRPC status, an HTML page or JSON (`spec/errors.md`).
 
 use super::Exchange;
+use crate::answer::{self, Reply};
+use crate::error_page;
 use crate::head::{Fields, ResponseHead};
 use crate::http1::rules;
 use crate::reason::Reason;
-use crate::server::answer::{self, Reply};
 use crate::server::client::Client;
-use crate::server::error_page;
 use core::fmt::Display;
 
 /// Whether an error response to a request other than a gRPC call is an HTML page.

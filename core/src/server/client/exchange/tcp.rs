@@ -44,7 +44,7 @@ impl Exchange {
                 let known = self.presented.as_ref().map(|presented| presented.token());
                 let credentials =
                     client.admission.check_tcp(&endpoint, &mut head, peer.ip(), known);
-                let mut head = call::request(&endpoint, origin, &id);
+                let mut head = call::request(endpoint.as_str(), origin, &id);
                 if let Some(request) = resumption {
                     request.write(&mut head.fields);
                 }

@@ -3,11 +3,11 @@
 
 use super::checks::Suspended;
 use super::{Exchange, Reuse};
+use crate::answer;
 use crate::head::RequestHead;
 use crate::http1::server::Request;
 use crate::reason::Reason;
 use crate::routing::{EndpointId, host_name, host_of};
-use crate::server::answer;
 use crate::server::check::Check;
 use crate::server::client::Client;
 use crate::server::cluster_query::Parameters;

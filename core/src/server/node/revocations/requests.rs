@@ -1,12 +1,12 @@
 //! Operators' requests to add or remove revocations (`spec/admin.md`). A request succeeds only when
 //! every worker enforces the change and storage has written it.
 
+use crate::answer;
 use crate::auth::{Revocation, RevokedName};
 use crate::id::WorkerId;
 use crate::reason::Reason;
 use crate::records;
 use crate::server::admin::{RequestId, Response};
-use crate::server::answer;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;
 use alloc::vec::Vec;

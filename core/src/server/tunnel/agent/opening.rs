@@ -3,6 +3,7 @@
 use super::{
     AgentConnection, Registration, ReportedState, ServerHandshake, ShortcutKind, Stage, Waiting,
 };
+use crate::answer;
 use crate::auth::Token;
 use crate::head::ResponseHead;
 use crate::history::Cause;
@@ -14,7 +15,6 @@ use crate::outbox::Outbox;
 use crate::quotas::{Owner, Quota};
 use crate::reason::Reason;
 use crate::server::access::Lease;
-use crate::server::answer;
 use crate::server::check::Check;
 use crate::server::connection::{Action, Admitted};
 use crate::server::shortcuts;

@@ -4,7 +4,7 @@ mod template;
 
 pub use template::{ErrorPage, InvalidTemplate, escape_html};
 
-use super::answer::Reply;
+use crate::answer::Reply;
 use crate::head::{Fields, ResponseHead, elements};
 use crate::reason::Reason;
 use alloc::format;
@@ -37,7 +37,7 @@ fn accepts_html(element: &[u8]) -> bool {
 
 /// Turns the head of a JSON error response into a complete response with an HTML page. `why` is the
 /// JSON message.
-pub(super) fn respond(
+pub(crate) fn respond(
     page: &ErrorPage,
     head: ResponseHead,
     (reason, why): (Reason, &dyn Display),
@@ -53,15 +53,15 @@ pub(super) fn respond(
 }
 
 /// What an error page tells the visitor.
-pub(super) struct Text<'a> {
-    pub(super) title: &'a str,
-    pub(super) message: &'a str,
+pub(crate) struct Text<'a> {
+    pub(crate) title: &'a str,
+    pub(crate) message: &'a str,
     /// Trusted HTML that follows the message.
-    pub(super) html: &'a str,
+    pub(crate) html: &'a str,
 }
 
 /// Like [`respond`], with the given text.
-pub(super) fn render(
+pub(crate) fn render(
     page: &ErrorPage,
     mut head: ResponseHead,
     reason: Reason,
@@ -81,7 +81,7 @@ pub(super) fn render(
 
 /// Keeps a cache from serving a JSON error response to a browser. Other statuses than these are not
 /// cacheable by default (RFC 9110, section 15.1).
-pub(super) fn mark_json(head: &mut ResponseHead) {
+pub(crate) fn mark_json(head: &mut ResponseHead) {
     if matches!(head.status.as_u16(), 404 | 405 | 501) {
         head.fields.set(b"Vary", VARY);
     }
@@ -131,7 +131,7 @@ fn explain(reason: Reason, wants_password: bool) -> Option<(&'static str, &'stat
 }
 
 /// Capitalizes an error message and ends it with a period.
-pub(super) fn sentence(why: &dyn Display) -> String {
+pub(crate) fn sentence(why: &dyn Display) -> String {
     let mut text = format!("{why}.");
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();

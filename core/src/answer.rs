@@ -1,6 +1,6 @@
-//! Responses that the node generates itself.
+//! Responses that a node or an agent generates itself.
 
-use super::status::Written;
+use crate::exposition::Written;
 use crate::head::{Fields, ResponseHead};
 use crate::reason::Reason;
 use alloc::format;
@@ -15,7 +15,7 @@ pub(crate) fn error_response(reason: Reason, request_id: &str) -> Reply {
 
 /// Returns the default error message for `reason`. The message for a 401 mentions only tokens,
 /// because callers that check a password use [`PASSWORD_REQUIRED`] instead.
-pub(super) fn message(reason: &Reason) -> &dyn Display {
+pub(crate) fn message(reason: &Reason) -> &dyn Display {
     if *reason == Reason::Unauthenticated { &TOKEN_REQUIRED } else { reason }
 }
 
@@ -50,14 +50,14 @@ pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: 
 }
 
 /// Builds the error response for a gRPC call: headers only, with no body (see `spec/errors.md`).
-pub(super) fn grpc(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
+pub(crate) fn grpc(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let mut fields = grpc_status(reason, why, request_id);
     fields.push_front(b"content-type", b"application/grpc");
     (ResponseHead::new(StatusCode::OK, b"OK", fields), BytesMut::new())
 }
 
 /// Builds the `grpc-status` and `grpc-message` fields that end a failed gRPC call.
-pub(super) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -> Fields {
+pub(crate) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -> Fields {
     let codes = reason.told();
     let mut fields = Fields::with_capacity(3, 192);
     fields.push(b"grpc-status", format!("{}", codes.grpc()).as_bytes());
@@ -80,7 +80,7 @@ pub(crate) fn page(written: &Written) -> Reply {
 }
 
 /// Builds the response to an admin request from JSON that the control plane or another node wrote.
-pub(super) fn json(status: u16, bytes: &[u8]) -> Reply {
+pub(crate) fn json(status: u16, bytes: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(3, 96);
     fields.push(b"content-type", b"application/json");
     fields.push(b"cache-control", b"no-store");
@@ -96,7 +96,7 @@ pub(crate) fn plain(status: u16, text: &str) -> Reply {
 }
 
 /// Builds an empty 200 response.
-pub(super) fn empty() -> Reply {
+pub(crate) fn empty() -> Reply {
     sized(StatusCode::OK, Fields::with_capacity(1, 32), b"")
 }
 
