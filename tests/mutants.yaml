@@ -7,59 +7,59 @@
 
 # The tunnel RPC
 - name: received-credit-is-not-forwarded
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: self.release_credit(id);
   replace: let _ = id;
   killed-by: { tests: [rpc::calls, rpc::laws] }
 - name: credit-is-granted-twice
-  file: core/src/rpc/stream.rs
+  file: core/src/protocols/rpc/stream.rs
   find: self.left += owed;
   replace: self.left += owed / 2;
   killed-by: { tests: [rpc::calls, rpc::laws] }
 - name: large-window-delays-credit-until-half-is-used
-  file: core/src/rpc/stream.rs
+  file: core/src/protocols/rpc/stream.rs
   find: owed < GRANT.min(self.size / 2)
   replace: owed < self.size / 2
   killed-by: { tests: [rpc::calls] }
 - name: a-window-falls-behind-slow-start
-  file: core/src/rpc/flow.rs
+  file: core/src/protocols/rpc/flow.rs
   find: if early { size / 4 } else { size }
   replace: if early && size == 0 { 0 } else { size }
   killed-by: { tests: [rpc::window_growth] }
 - name: a-window-grows-for-a-slow-consumer
-  file: core/src/rpc/stream.rs
+  file: core/src/protocols/rpc/stream.rs
   find: self.unread > self.size / 8
   replace: self.unread > self.size
   killed-by: { tests: [rpc::window_growth] }
 - name: a-window-grows-when-a-slow-consumer-catches-up
-  file: core/src/rpc/stream.rs
+  file: core/src/protocols/rpc/stream.rs
   find: waited.max(span / times)
   replace: waited.min(span / times)
   killed-by: { tests: [rpc::window_growth] }
 - name: window-accepts-one-byte-too-many
-  file: core/src/rpc/stream.rs
+  file: core/src/protocols/rpc/stream.rs
   find: count <= self.left
   replace: count <= self.left + 1
   killed-by: { tests: [rpc::vectors, rpc::tables, rpc::laws] }
 - name: window-accepts-one-byte-too-few
-  file: core/src/rpc/stream.rs
+  file: core/src/protocols/rpc/stream.rs
   find: count <= self.left
   replace: count < self.left
   killed-by: { tests: [rpc::laws] }
 - name: reset-is-not-forwarded
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: self.deliver_reset(id, reset);
   replace: let _ = reset;
   killed-by: { tests: [rpc::tables] }
 - name: frames-after-a-reset-are-accepted
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: |-
     self.deliver_reset(id, reset);
                 self.remove(id);
   replace: self.deliver_reset(id, reset);
   killed-by: { tests: [rpc::tables] }
 - name: end-flag-of-a-data-frame-is-ignored
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: |-
     if end {
                     stream.inbound = Stage::Ended;
@@ -68,7 +68,7 @@
                     stream.inbound = Stage::Ended;
   killed-by: { tests: [rpc::tables] }
 - name: data-after-the-end-is-accepted
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: |-
     else { return Ok(false) };
             if !matches!(stream.inbound, Stage::Body | Stage::Raw) {
@@ -77,17 +77,17 @@
             if !matches!(stream.inbound, Stage::Body | Stage::Raw | Stage::Ended) {
   killed-by: { tests: [rpc::tables] }
 - name: unopened-call-is-treated-as-finished
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: if id.0 >= calls.next {
   replace: if id.0 > calls.next {
   killed-by: { tests: [rpc::tables] }
 - name: one-stream-too-many-is-accepted
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: if self.remote.open >= self.limits.streams {
   replace: if self.remote.open > self.limits.streams {
   killed-by: { tests: [rpc::calls, rpc::vectors, rpc::laws] }
 - name: call-is-opened-to-a-draining-peer
-  file: core/src/rpc/machine.rs
+  file: core/src/protocols/rpc/machine.rs
   find: |-
     let refusal = if self.peer_drains || self.heartbeat.retired {
                 Some(Reason::Draining)
@@ -96,19 +96,19 @@
     let refusal = if !may_open && !self.peer_drains {
   killed-by: { tests: [rpc::lifecycle] }
 - name: drain-finishes-before-its-calls
-  file: core/src/rpc/machine.rs
+  file: core/src/protocols/rpc/machine.rs
   find: self.our_drain == Drain::Acknowledged && self.remote.open == 0
   replace: self.our_drain == Drain::Acknowledged
   killed-by: { tests: [rpc::lifecycle] }
 - name: heartbeat-is-not-rescheduled
-  file: core/src/rpc/heartbeat.rs
+  file: core/src/protocols/rpc/heartbeat.rs
   find: |-
     self.heartbeat.next_ping =
                 self.clock.now() + self.limits.heartbeat.saturating_mul(quarters) / 4;
   replace: ""
   killed-by: { tests: [rpc::calls] }
 - name: pong-does-not-reset-the-heartbeat-timeout
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: |-
     if !bytes.is_empty() {
                 self.reset_heartbeat_timeout();
@@ -117,37 +117,37 @@
                 self.reset_heartbeat_timeout();
   killed-by: { tests: [rpc::lifecycle] }
 - name: heartbeat-timeout-is-extended-forever
-  file: core/src/rpc/machine.rs
+  file: core/src/protocols/rpc/machine.rs
   find: self.heartbeat.extended = true;
   replace: ""
   killed-by: { tests: [rpc::calls] }
 - name: sessions-are-not-held
-  file: core/src/tunnel/hold.rs
+  file: core/src/protocols/tunnel/hold.rs
   find: "tunnel.rpc.retire(now + REVIEW_INTERVAL);"
   replace: ""
   killed-by: { tests: [server::outages] }
 - name: sessions-are-held-forever
-  file: core/src/tunnel/hold.rs
+  file: core/src/protocols/tunnel/hold.rs
   find: "until.get_or_insert("
   replace: "until.insert("
   killed-by: { tests: [server::outages] }
 - name: held-sessions-delay-a-shutdown
-  file: core/src/tunnel/hold.rs
+  file: core/src/protocols/tunnel/hold.rs
   find: "&& !is_stopping"
   replace: ""
   killed-by: { tests: [agent::outages] }
 - name: write-timeout-ends-held-sessions
-  file: core/src/tunnel/hold.rs
+  file: core/src/protocols/tunnel/hold.rs
   find: "tunnel.ws.restart_write_timeout(now);"
   replace: ""
   killed-by: { tests: [server::outages] }
 - name: requests-are-held-with-sessions
-  file: core/src/rpc/heartbeat.rs
+  file: core/src/protocols/rpc/heartbeat.rs
   find: "self.abort(id, Reason::HeartbeatTimeout);"
   replace: ""
   killed-by: { tests: [server::outages] }
 - name: retired-tunnel-runs-stale-requests
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: "if self.heartbeat.retired {"
   replace: "if false {"
   killed-by: { tests: [agent::outages] }
@@ -167,17 +167,17 @@
   replace: "1"
   killed-by: { tests: [agent::outages] }
 - name: pong-for-an-older-ping-is-accepted
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: if payload == u64::from(self.heartbeat.pings).to_be_bytes()
   replace: if payload.len() == u64::from(self.heartbeat.pings).to_be_bytes().len()
   killed-by: { tests: [rpc::tables, rpc::calls, rpc::vectors] }
 - name: queued-message-counts-as-sent
-  file: core/src/rpc/send.rs
+  file: core/src/protocols/rpc/send.rs
   find: message < self.taken
   replace: message <= self.taken
   killed-by: { tests: [rpc::calls] }
 - name: end-of-stream-overtakes-queued-data
-  file: core/src/rpc/send.rs
+  file: core/src/protocols/rpc/send.rs
   find: |-
     stream.tail = tail;
             if !stream.has_queued_data() {
@@ -186,22 +186,22 @@
             if !stream.has_queued_data() || stream.has_queued_data() {
   killed-by: { tests: [rpc::calls, rpc::laws] }
 - name: blocked-socket-keeps-a-long-outbox
-  file: core/src/tunnel/send_budget.rs
+  file: core/src/protocols/tunnel/send_budget.rs
   find: self.unblocked = 0;
   replace: self.unblocked = UNBLOCKED_MAX;
   killed-by: { tests: [rpc::slow_link] }
 - name: idle-socket-counts-as-blocked
-  file: core/src/tunnel/mod.rs
+  file: core/src/protocols/tunnel/mod.rs
   find: self.send_budget.start_waiting(now);
   replace: let _ = now;
   killed-by: { tests: [rpc::slow_link] }
 - name: keystroke-waits-for-every-transfer
-  file: core/src/rpc/send.rs
+  file: core/src/protocols/rpc/send.rs
   find: bypass = PIECE_MIN;
   replace: bypass = 0;
   killed-by: { tests: [rpc::slow_link] }
 - name: small-messages-bypass-without-limit
-  file: core/src/rpc/send.rs
+  file: core/src/protocols/rpc/send.rs
   find: queues.bypass = left;
   replace: let _ = left;
   killed-by: { tests: [rpc::slow_link] }
@@ -216,7 +216,7 @@
   replace: peer.is_unspecified()
   killed-by: { tests: [driver::send_tuning] }
 - name: blocked-stream-is-scheduled-twice
-  file: core/src/rpc/send.rs
+  file: core/src/protocols/rpc/send.rs
   find: |-
     if !stream.has_queued_data() {
                 while self.room > 0
@@ -225,88 +225,88 @@
                 while self.room > 0
   killed-by: { tests: [rpc::lifecycle] }
 - name: answered-ping-stays-pending
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: let Some(sent) = self.heartbeat.ping_sent_at.take()
   replace: let Some(sent) = self.heartbeat.ping_sent_at
   killed-by: { tests: [rpc::lifecycle] }
 - name: window-growth-is-never-released
-  file: core/src/rpc/machine.rs
+  file: core/src/protocols/rpc/machine.rs
   find: self.grown -= stream.window.size() - self.ours.window;
   replace: ""
   killed-by: { tests: [rpc::lifecycle] }
 
 # HTTP/1
 - name: a-body-is-read-one-byte-short
-  file: core/src/http1/body.rs
+  file: core/src/protocols/http1/body.rs
   find: Body::Length(length) => Self::Length(length),
   replace: Body::Length(length) => Self::Length(length.saturating_sub(1)),
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: a-chunk-line-may-be-one-byte-too-long
-  file: core/src/http1/body.rs
+  file: core/src/protocols/http1/body.rs
   find: limits.chunk_line_bytes.saturating_sub(self.partial.len())
   replace: (limits.chunk_line_bytes + 1).saturating_sub(self.partial.len())
   killed-by: { tests: [http1::framing] }
 - name: early-error-omits-connection-close
-  file: core/src/http1/server/writing.rs
+  file: core/src/protocols/http1/server/writing.rs
   find: unread || fails && (self.exchange.expects || !rules::is_challenge(head))
   replace: unread && fails
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: connection-close-is-ignored
-  file: core/src/http1/framing.rs
+  file: core/src/protocols/http1/framing.rs
   find: keeps && !closes
   replace: keeps || !closes
   killed-by: { tests: [http1::server, http1::client] }
 - name: any-header-is-allowed-as-a-trailer
-  file: core/src/http1/rules.rs
+  file: core/src/protocols/http1/rules.rs
   find: "!early && !is_hop_by_hop(name)"
   replace: "(early || !early) && !is_hop_by_hop(name)"
   killed-by: { tests: [http1::rules] }
 - name: pipelined-request-is-discarded
-  file: core/src/http1/server/reading.rs
+  file: core/src/protocols/http1/server/reading.rs
   find: self.conn.reading = Reading::Head(HeadProgress::default());
   replace: |-
     self.conn.reading = Reading::Head(HeadProgress::default());
             self.conn.input.clear();
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: a-connection-is-closed-without-lingering
-  file: core/src/http1/server/ending.rs
+  file: core/src/protocols/http1/server/ending.rs
   find: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
   replace: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) => {
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: lingering-close-has-no-timeout
-  file: core/src/http1/server/ending.rs
+  file: core/src/protocols/http1/server/ending.rs
   find: self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(pause)));
   replace: let _ = last.min(now + limits.linger_timeout.max(pause));
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: body-timeout-is-not-restarted
-  file: core/src/http1/server/ending.rs
+  file: core/src/protocols/http1/server/ending.rs
   find: conn.time(Timer::Body, conn.wants_body(), listens || moved == Activity::In, read_timeout);
   replace: conn.time(Timer::Body, conn.wants_body(), false, read_timeout);
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: idle-connection-never-times-out
-  file: core/src/http1/server/reading.rs
+  file: core/src/protocols/http1/server/reading.rs
   find: self.set_head_timer(self.conn.limits.idle_timeout);
   replace: ""
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: header-timeout-keeps-running-after-the-headers
-  file: core/src/http1/server/reading.rs
+  file: core/src/protocols/http1/server/reading.rs
   find: |-
     self.conn.credit = 0;
             self.conn.timers.clear(Timer::Head);
   replace: self.conn.credit = 0;
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: keep-alive-is-forwarded
-  file: core/src/http1/rules.rs
+  file: core/src/protocols/http1/rules.rs
   find: 10 => is(name, b"connection") || normalizes_to(name, b"keep-alive"),
   replace: 10 => is(name, b"connection"),
   killed-by: { tests: [http1::rules] }
 - name: header-listed-in-connection-is-forwarded
-  file: core/src/http1/rules.rs
+  file: core/src/protocols/http1/rules.rs
   find: if !named.0.is_empty() {
   replace: if named.0.len() > 1_000 {
   killed-by: { tests: [http1::rules] }
 - name: the-fin-of-an-upgraded-client-is-lost
-  file: core/src/http1/connection.rs
+  file: core/src/protocols/http1/connection.rs
   find: |-
     if self.input.is_empty() && self.eof {
                 self.reading = Reading::RawDone;
@@ -315,57 +315,57 @@
                 self.reading = Reading::RawDone;
   killed-by: { tests: [http1::server_close] }
 - name: bytes-count-as-written-before-the-socket-accepts-them
-  file: core/src/http1/connection.rs
+  file: core/src/protocols/http1/connection.rs
   find: let left = self.unreported.min(self.outbox.len().saturating_add(held));
   replace: let left = self.unreported.min(held);
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: truncated-body-looks-complete
-  file: core/src/http1/connection.rs
+  file: core/src/protocols/http1/connection.rs
   find: if !decoder.ends_at_close() => return Err(BodyError::Short)
   replace: if !decoder.ends_at_close() && !self.eof => return Err(BodyError::Short)
   killed-by: { tests: [http1::truncation::a_truncated_body_never_looks_complete] }
 - name: a-reused-connection-that-was-closed-counts-as-started
-  file: core/src/http1/client/ending.rs
+  file: core/src/protocols/http1/client/ending.rs
   find: self.exchange.sent && !self.reused
   replace: self.exchange.sent
   killed-by: { tests: [http1::client] }
 - name: encrypted-request-counts-as-unsent
-  file: core/src/http1/client/mod.rs
+  file: core/src/protocols/http1/client/mod.rs
   find: self.conn.outbox.committed() > 0
   replace: self.conn.outbox.committed() > self.conn.outbox.len()
   killed-by: { tests: [laws::fuzz_corpus] }
 - name: encrypted-stream-counts-as-unsent
-  file: core/src/http2/ending.rs
+  file: core/src/protocols/http2/ending.rs
   find: "|| sealed.contains(id)"
   replace: "|| sealed.contains(&0)"
   killed-by: { tests: [laws::fuzz_corpus] }
 - name: connection-is-reused-after-connection-close
-  file: core/src/http1/client/reading.rs
+  file: core/src/protocols/http1/client/reading.rs
   find: self.exchange.persist &= persistent &&
   replace: self.exchange.persist &= (persistent || !persistent) &&
   killed-by: { tests: [http1::client] }
 - name: upgrade-to-an-unoffered-protocol-is-accepted
-  file: core/src/http1/client/reading.rs
+  file: core/src/protocols/http1/client/reading.rs
   find: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered)"
   replace: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered) | true"
   killed-by: { tests: [http1::client::upgrade_to_a_protocol_that_was_not_offered_fails] }
 - name: invalid-host-is-accepted
-  file: core/src/http1/framing.rs
+  file: core/src/protocols/http1/framing.rs
   find: host.is_empty() || valid_authority(host)
   replace: host.is_empty() || !host.is_empty()
   killed-by: { tests: [http1::framing::host_header_must_be_one_host_with_an_optional_port] }
 - name: a-target-may-have-a-fragment
-  file: core/src/http1/framing.rs
+  file: core/src/protocols/http1/framing.rs
   find: "if formed && !target.contains(&b'#')"
   replace: if formed
   killed-by: { tests: [http1::framing::malformed_request_lines_and_headers_are_rejected] }
 - name: slow-upload-triggers-the-response-timeout
-  file: core/src/call/mod.rs
+  file: core/src/proxy/call/mod.rs
   find: "&& !(owes && self.upload.awaits_sender())"
   replace: "&& !(owes && !self.upload.awaits_sender())"
   killed-by: { tests: [http1::conformance::requests::response_timeout_starts_only_after_the_request_body] }
 - name: waiting-for-100-continue-suspends-the-response-timeout
-  file: core/src/http1/server/mod.rs
+  file: core/src/protocols/http1/server/mod.rs
   find: self.conn.wants_body() && !self.exchange.expects
   replace: self.conn.wants_body()
   killed-by: { tests: [http1::conformance::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
@@ -380,44 +380,44 @@
   replace: connection::Action::Note(_) => {}
   killed-by: { tests: [server::drain] }
 - name: log-throttling-is-disabled
-  file: core/src/throttle.rs
+  file: core/src/basics/throttle.rs
   find: self.quiet_until.is_some_and(|until| now < until)
   replace: self.quiet_until.is_some_and(|until| until < now)
   killed-by: { tests: [server::status::refusal_logs_are_rate_limited] }
 - name: waiting-for-100-continue-triggers-the-body-timeout
-  file: core/src/http1/server/ending.rs
+  file: core/src/protocols/http1/server/ending.rs
   find: if self.exchange.expects { response_timeout
   replace: if self.exchange.expects && self.conn.eof { response_timeout
   killed-by: { tests: [http1::server::body_timeout_is_paused, http1::server::wait_for_100_continue] }
 - name: waiting-for-100-continue-uses-the-longer-timeout
-  file: core/src/http1/server/ending.rs
+  file: core/src/protocols/http1/server/ending.rs
   find: response_timeout.min(idle_timeout)
   replace: response_timeout.max(idle_timeout)
   killed-by: { tests: [http1::server::wait_for_100_continue_is_bounded] }
 - name: a-fin-in-a-request-resets-the-connection
-  file: core/src/http1/server/ending.rs
+  file: core/src/protocols/http1/server/ending.rs
   find: |-
     self.conn.outbox = Outbox::new();
                 self.conn.close_by_fin(Reason::ConnectionLost);
   replace: self.conn.close(Reason::ConnectionLost);
   killed-by: { tests: [http1::server_close::fin_during] }
 - name: client-that-stops-uploading-after-a-response-is-disconnected
-  file: core/src/http1/server/reading.rs
+  file: core/src/protocols/http1/server/reading.rs
   find: if matches!(self.conn.writing, Writing::Idle | Writing::Awaiting) {
   replace: if self.conn.eof {
   killed-by: { tests: [http1::server_close::client_that_stops_uploading_at_an_early_response_gets_the_whole_response] }
 - name: trailer-listed-in-connection-is-forwarded
-  file: core/src/http1/rules.rs
+  file: core/src/protocols/http1/rules.rs
   find: if !self.0.is_empty() {
   replace: if self.0.len() > 1_000 {
   killed-by: { tests: [http1::server::trailers_named_in_connection_are_removed] }
 - name: te-trailers-is-forwarded-without-a-connection-token
-  file: core/src/http1/rules.rs
+  file: core/src/protocols/http1/rules.rs
   find: fields.has_token("te", "trailers") && fields.has_token("connection", "te")
   replace: fields.has_token("te", "trailers")
   killed-by: { tests: [http1::rules::te_trailers_counts_only_when_connection_lists_te] }
 - name: status-426-loses-its-upgrade-header
-  file: core/src/http1/rules.rs
+  file: core/src/protocols/http1/rules.rs
   find: "[StatusCode::SWITCHING_PROTOCOLS, StatusCode::UPGRADE_REQUIRED].contains(&status)"
   replace: "[StatusCode::SWITCHING_PROTOCOLS].contains(&status)"
   killed-by: { tests: [http1::rules::only_101_and_426_responses_keep_the_upgrade_header] }
@@ -427,41 +427,41 @@
   replace: "(idle && cut).then_some(Action::Finish(conn))"
   killed-by: { tests: [agent::forward::finished_service_connection_is_closed_with_fin] }
 - name: date-header-is-duplicated
-  file: core/src/http1/server/writing.rs
+  file: core/src/protocols/http1/server/writing.rs
   find: self.wall.filter(|_| !dated)
   replace: self.wall.filter(|_| dated || !dated)
   killed-by: { tests: [server::headers::date_header_is_added, server::headers::node_responses_have_a_date] }
 
 # WebSocket
 - name: a-mask-is-never-applied
-  file: core/src/ws/machine.rs
+  file: core/src/protocols/ws/machine.rs
   find: key = key.map(|key| codec::mask(&mut segment, key));
   replace: let _ = (&mut segment, &mut key);
   killed-by: { tests: [ws::machine, ws::oracle] }
 - name: masking-key-is-reused
-  file: core/src/ws/masking_keys.rs
+  file: core/src/protocols/ws/masking_keys.rs
   find: "self.generated += 1;\n        rng.word()"
   replace: rng.clone().word()
   killed-by: { tests: [ws::machine] }
 - name: mask-offset-restarts-with-each-segment
-  file: core/src/ws/codec.rs
+  file: core/src/protocols/ws/codec.rs
   find: mask_bytes(rest, &mut key);
   replace: mask_bytes(rest, &mut key.clone());
   killed-by: { tests: [ws::spec, ws::oracle] }
 - name: a-close-is-not-answered
-  file: core/src/ws/machine.rs
+  file: core/src/protocols/ws/machine.rs
   find: self.control(Control::Close, body);
   replace: drop(body);
   killed-by: { tests: [ws::spec] }
 - name: a-ping-is-not-answered
-  file: core/src/ws/machine.rs
+  file: core/src/protocols/ws/machine.rs
   find: |-
     self.pending_ping = Some(Box::new(payload));
                     self.send_pong();
   replace: self.pending_ping = Some(Box::new(payload));
   killed-by: { tests: [ws::spec, ws::oracle] }
 - name: fragmented-message-state-is-lost
-  file: core/src/ws/reader.rs
+  file: core/src/protocols/ws/reader.rs
   find: self.message = Some(kind);
   replace: ""
   killed-by: { tests: [ws::spec] }
@@ -478,7 +478,7 @@
   replace: upstream.place.is_remote() && self.failure == Failure::Stale
   killed-by: { tests: [server::link_dialing] }
 - name: started-request-is-retried-on-the-same-node
-  file: core/src/call/retry.rs
+  file: core/src/proxy/call/retry.rs
   find: "} else if self.is_lost() && !started {"
   replace: "} else if self.is_lost() {"
   killed-by: { tests: [server::link_failures] }
@@ -505,22 +505,22 @@
   replace: "|| contains_invite(\"\")"
   killed-by: { tests: [command::setup::invite::tokio::pasted_invite_works] }
 - name: password-in-a-rejected-target-is-logged
-  file: core/src/call/record.rs
+  file: core/src/proxy/call/record.rs
   find: "has_authority && target.contains(&b'@')"
   replace: "has_authority && path.contains(&b'@')"
   killed-by: { tests: [server::http2] }
 - name: delivered-post-is-retried
-  file: core/src/call/retry.rs
+  file: core/src/proxy/call/retry.rs
   find: live && harmless && left
   replace: live && (harmless || left) && left
   killed-by: { tests: [server::calls] }
 - name: unstarted-request-is-not-retried
-  file: core/src/call/retry.rs
+  file: core/src/proxy/call/retry.rs
   find: let harmless = !self.started || idempotent;
   replace: let harmless = idempotent;
   killed-by: { tests: [server::calls] }
 - name: retry-uses-the-same-upstream
-  file: core/src/call/retry.rs
+  file: core/src/proxy/call/retry.rs
   find: "endpoint, tried: Some(tried), head"
   replace: "endpoint, tried: None, head"
   killed-by: { tests: [server::calls] }
@@ -567,7 +567,7 @@
   replace: "rules::upgrades(head.status), |_| false"
   killed-by: { tests: [server::calls] }
 - name: credit-is-not-forwarded-to-the-callee
-  file: core/src/call/mod.rs
+  file: core/src/proxy/call/mod.rs
   find: out.push_back(Action::ToCallee(place, Word::Credit(count)));
   replace: let _ = (place, count);
   killed-by: { tests: [server::calls] }
@@ -689,7 +689,7 @@
   replace: "old.clone() { self.uplinks.close(io, conn, Reason::Draining);"
   killed-by: { tests: [agent::drain] }
 - name: an-abandoned-call-loses-its-body
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: if reset == STOP_SENDING && stream.is_undelivered() {
   replace: if false && reset == STOP_SENDING && stream.is_undelivered() {
   killed-by: { tests: [rpc::calls, rpc::vectors] }
@@ -719,7 +719,7 @@
   replace: "let _ = Reset { reason, started: true };"
   killed-by: { tests: [agent::forward] }
 - name: a-route-matches-part-of-a-segment
-  file: core/src/endpoints/prefix.rs
+  file: core/src/access/endpoints/prefix.rs
   find: "matches!(rest, [] | [b'/', ..])"
   replace: "matches!(rest, [] | [_, ..])"
   killed-by: { tests: [agent::routes] }
@@ -749,7 +749,7 @@
   replace: UplinkEvent::Replace => {}
   killed-by: { tests: [agent::register] }
 - name: 100-continue-is-dropped-on-a-full-link
-  file: core/src/call/mod.rs
+  file: core/src/proxy/call/mod.rs
   find: needed || !full
   replace: "!full && (needed || !full)"
   killed-by: { tests: [server::calls::slow_client_misses_early_hints] }
@@ -759,7 +759,7 @@
   replace: call.response == Response::None {
   killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
 - name: rate-limit-allows-twice-its-burst
-  file: core/src/quotas/rates.rs
+  file: core/src/access/quotas/rates.rs
   find: if full > now + SECOND {
   replace: if full > now + SECOND * 2 {
   killed-by: { tests: [server::quotas] }
@@ -776,14 +776,14 @@
 
 # Timers and the outbox
 - name: a-timer-fires-once-too-often
-  file: core/src/timers.rs
+  file: core/src/basics/timers.rs
   find: |-
     self.clear(key);
             Some(key)
   replace: Some(key)
   killed-by: { tests: [laws::data_structures] }
 - name: a-timer-fires-late
-  file: core/src/timers.rs
+  file: core/src/basics/timers.rs
   find: |-
     if at > now {
                 return None;
@@ -796,17 +796,17 @@
             self.clear(key);
   killed-by: { tests: [laws::data_structures] }
 - name: earlier-deadline-of-a-child-is-ignored
-  file: core/src/timers.rs
+  file: core/src/basics/timers.rs
   find: is_none_or(|old| at < *old)
   replace: is_none()
   killed-by: { tests: [laws::data_structures] }
 - name: outbox-keeps-a-sent-segment
-  file: core/src/outbox.rs
+  file: core/src/basics/outbox.rs
   find: if left < front.len() {
   replace: if left <= front.len() {
   killed-by: { tests: [laws::data_structures] }
 - name: a-clock-may-step-back
-  file: core/src/time.rs
+  file: core/src/basics/time.rs
   find: self.0 = self.0.max(now);
   replace: self.0 = now;
   killed-by: { tests: [rpc::laws, laws::tunnel] }
@@ -868,12 +868,12 @@
   replace: avoided.up = Some(now);
   killed-by: { tests: [server::link_failures] }
 - name: relayed-bytes-are-not-credited
-  file: core/src/call/mod.rs
+  file: core/src/proxy/call/mod.rs
   find: credit.on_forwarded(length(&word));
   replace: credit.on_forwarded(length(&word).min(0));
   killed-by: { tests: [server::links] }
 - name: response-is-truncated-when-the-service-stops-reading
-  file: core/src/call/retry.rs
+  file: core/src/proxy/call/retry.rs
   find: if whole && !self.download.is_over()
   replace: if !whole && !self.download.is_over()
   killed-by: { tests: [server::links] }
@@ -890,24 +890,24 @@
 
 # Gossip
 - name: refutation-does-not-raise-the-incarnation
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: |-
     self.raise_incarnation(incarnation);
                 self.broadcast_self();
   replace: self.broadcast_self();
   killed-by: { tests: [gossip::hostile, gossip::cluster, laws::exhaustive_gossip] }
 - name: nodes-that-consider-each-other-dead-do-not-refute
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: self.append(reply, &Message::Member(self.me.clone()));
   replace: drop(reply.room());
   killed-by: { tests: [gossip::messages, simulator::regressions] }
 - name: snapshot-omits-later-operations
-  file: core/src/gossip/snapshots.rs
+  file: core/src/cluster/gossip/snapshots.rs
   find: if !progressed || fetching.fetch.next() == Ok(Step::Done) {
   replace: if !progressed {
   killed-by: { tests: [gossip::snapshots] }
 - name: relayed-suspicion-counts-as-a-confirmation
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: return self.accuse(member.boot, member.incarnation, member.boot);
   replace: return self.accuse(member.boot, member.incarnation, from.boot);
   killed-by: { tests: [gossip::messages] }
@@ -921,12 +921,12 @@
                 return None;
   killed-by: { tests: [server::join] }
 - name: suspicion-of-a-dead-member-is-not-corrected
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: if !state.is_live() && stored >= incarnation {
   replace: if !state.is_live() && stored > incarnation {
   killed-by: { tests: [gossip::messages, simulator::regressions] }
 - name: death-reported-by-one-node-is-accepted
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: |-
     State::Dead if self.members.is_live(claim.boot) => {
                     self.accuse(claim.boot, claim.incarnation, claim.by);
@@ -935,47 +935,47 @@
                     self.put(claim.boot, claim.incarnation, claim.state);
   killed-by: { tests: [gossip::messages] }
 - name: reported-death-revives-a-member
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: State::Dead if self.members.is_live(claim.boot) => {
   replace: State::Dead if self.members.is_live(claim.boot) || true => {
   killed-by: { tests: [gossip::messages, laws::exhaustive_gossip] }
 - name: a-refutation-does-not-end-a-suspicion
-  file: core/src/gossip/members.rs
+  file: core/src/cluster/gossip/members.rs
   find: if state != State::Suspect {
   replace: if state == State::Suspect {
   killed-by: { tests: [gossip::messages] }
 - name: state-with-an-older-incarnation-is-accepted
-  file: core/src/gossip/members.rs
+  file: core/src/cluster/gossip/members.rs
   find: if (incarnation, state) <= (member.incarnation, before) {
   replace: if state <= before {
   killed-by: { tests: [gossip::hostile, laws::exhaustive_gossip, gossip::cluster] }
 - name: removed-member-leaves-no-tombstone
-  file: core/src/gossip/members.rs
+  file: core/src/cluster/gossip/members.rs
   find: self.add_tombstone(known.member);
   replace: drop(known);
   killed-by: { tests: [gossip::hostile, gossip::cluster, laws::exhaustive_gossip] }
 - name: unknown-dead-member-leaves-no-tombstone
-  file: core/src/gossip/members.rs
+  file: core/src/cluster/gossip/members.rs
   find: self.add_tombstone(member.clone());
   replace: ""
   killed-by: { tests: [gossip::hostile, laws::exhaustive_gossip, gossip::cluster] }
 - name: a-replica-skips-an-op-that-is-missing
-  file: core/src/gossip/directory/replica.rs
+  file: core/src/cluster/gossip/directory/replica.rs
   find: if first > head.saturating_add(1) {
   replace: if first > head.saturating_add(2) {
   killed-by: { tests: [gossip::directory] }
 - name: a-replica-applies-an-op-twice
-  file: core/src/gossip/directory/replica.rs
+  file: core/src/cluster/gossip/directory/replica.rs
   find: if seq > head {
   replace: if seq >= head {
   killed-by: { tests: [gossip::directory] }
 - name: suspect-is-never-declared-dead
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: self.put(boot, known.member.incarnation, State::Dead);
   replace: let _ = known;
   killed-by: { tests: [gossip::cluster, laws::exhaustive_gossip] }
 - name: routes-of-a-dead-node-remain
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: |-
     self.act(Action::Serves { boot, changes });
             }
@@ -985,7 +985,7 @@
             }
   killed-by: { tests: [gossip::messages] }
 - name: indirect-probes-are-not-sent
-  file: core/src/gossip/probe.rs
+  file: core/src/cluster/gossip/probe.rs
   find: |-
     if start_indirect {
                 self.probe_indirectly(boot);
@@ -994,99 +994,99 @@
                 self.probe_indirectly(boot);
   killed-by: { tests: [gossip::cluster, gossip::hostile] }
 - name: stalled-node-suspects-other-nodes
-  file: core/src/gossip/machine.rs
+  file: core/src/cluster/gossip/machine.rs
   find: late.filter(|late| *late >= STALL_THRESHOLD)
   replace: late.filter(|late| *late >= STALL_THRESHOLD * 10_000)
   killed-by: { tests: [gossip::messages] }
 - name: dead-members-are-never-contacted-again
-  file: core/src/gossip/join.rs
+  file: core/src/cluster/gossip/join.rs
   find: |-
     self.ping(boot, addr, PingPurpose::Contact);
                 self.ping_over_tcp(boot, addr);
   replace: let _ = (addr, boot);
   killed-by: { tests: [gossip::messages] }
 - name: duplicate-node-id-is-not-reported
-  file: core/src/gossip/join.rs
+  file: core/src/cluster/gossip/join.rs
   find: return self.act(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
   replace: drop(duplicate);
   killed-by: { tests: [gossip::cluster, gossip::join] }
 - name: leave-does-not-wait-for-acknowledgment
-  file: core/src/gossip/join.rs
+  file: core/src/cluster/gossip/join.rs
   find: if leaving.to.is_empty() || leaving.until <= now {
   replace: if leaving.attempts > 0 || leaving.until <= now {
   killed-by: { tests: [gossip::cluster, laws::exhaustive_gossip] }
 - name: node-does-not-announce-its-drain
-  file: core/src/gossip/join.rs
+  file: core/src/cluster/gossip/join.rs
   find: self.me.state = State::Leaving;
   replace: ""
   killed-by: { tests: [gossip::messages] }
 - name: nodes-never-compare-state-hashes
-  file: core/src/gossip/compare.rs
+  file: core/src/cluster/gossip/compare.rs
   find: self.send_messages(boot, addr, &[Message::Root(hash)]);
   replace: let _ = (hash, addr);
   killed-by: { tests: [gossip::cluster] }
 - name: state-hash-ignores-log-positions
-  file: core/src/gossip/compare.rs
+  file: core/src/cluster/gossip/compare.rs
   find: mix(head.boot.0 ^ mix(head.incarnation ^ mix(head.head)))
   replace: mix(head.boot.0 ^ mix(head.incarnation))
   killed-by: { tests: [gossip::cluster] }
 - name: unverified-address-gets-many-datagrams
-  file: core/src/gossip/dispatch.rs
+  file: core/src/cluster/gossip/dispatch.rs
   find: reply.left = 0;
   replace: ""
   killed-by: { tests: [gossip::hostile] }
 - name: packets-from-another-cluster-are-accepted
-  file: core/src/gossip/dispatch.rs
+  file: core/src/cluster/gossip/dispatch.rs
   find: if envelope.cluster != self.settings.cluster =>
   replace: if envelope.cluster.is_empty() =>
   killed-by: { tests: [gossip::messages] }
 - name: leave-claimed-by-another-member-is-accepted
-  file: core/src/gossip/states.rs
+  file: core/src/cluster/gossip/states.rs
   find: State::Alive | State::Leaving | State::Left if claim.by == claim.boot => {
   replace: State::Alive | State::Leaving | State::Left if claim.by == claim.boot || claim.state == State::Left => {
   killed-by: { tests: [gossip::messages] }
 - name: single-local-change-is-never-logged
-  file: core/src/gossip/replicas.rs
+  file: core/src/cluster/gossip/replicas.rs
   find: if self.own.pending() > 0 {
   replace: if self.own.pending() > 1 {
   killed-by: { tests: [gossip::cluster] }
 - name: truncated-sync-response-is-not-continued
-  file: core/src/gossip/catch_up.rs
+  file: core/src/cluster/gossip/catch_up.rs
   find: if progressed && !self.is_ready() {
   replace: if !progressed && !self.is_ready() {
   killed-by: { tests: [gossip::join] }
 - name: lost-operations-are-not-requested-again
-  file: core/src/gossip/replicas.rs
+  file: core/src/cluster/gossip/replicas.rs
   find: self.replicas.behind.insert(boot);
   replace: ""
   killed-by: { tests: [gossip::messages] }
 - name: failed-fetch-is-not-marked-as-exhausted
-  file: core/src/gossip/replicas.rs
+  file: core/src/cluster/gossip/replicas.rs
   find: self.replicas.exhausted.insert(boot);
   replace: ""
   killed-by: { tests: [gossip::messages] }
 - name: log-position-is-accepted-from-any-node
-  file: core/src/gossip/compare.rs
+  file: core/src/cluster/gossip/compare.rs
   find: if head.boot == from.boot && head.head <= mine {
   replace: if head.head <= mine {
   killed-by: { tests: [gossip::messages] }
 - name: implausible-generation-is-accepted
-  file: core/src/gossip/dispatch.rs
+  file: core/src/cluster/gossip/dispatch.rs
   find: Message::Member(member) if member.generation > self.max_generation() => {
   replace: Message::Member(member) if member.generation == u64::MAX => {
   killed-by: { tests: [gossip::hostile] }
 - name: generation-limit-does-not-advance
-  file: core/src/gossip/dispatch.rs
+  file: core/src/cluster/gossip/dispatch.rs
   find: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up);
   replace: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up.min(1));
   killed-by: { tests: [gossip::hostile] }
 - name: full-scans-are-not-rate-limited
-  file: core/src/gossip/compare.rs
+  file: core/src/cluster/gossip/compare.rs
   find: let few = !reply.is_datagram() || self.full_scans < FULL_SCANS_MAX;
   replace: let few = !reply.is_datagram() || self.full_scans < u32::MAX;
   killed-by: { tests: [gossip::hostile] }
 - name: refused-scan-counts-toward-the-limit
-  file: core/src/gossip/compare.rs
+  file: core/src/cluster/gossip/compare.rs
   find: if !few || reply.scans_left == 0 {
   replace: if !few || reply.scans_left == 0 { self.full_scans += u32::from(reply.is_datagram());
   killed-by: { tests: [gossip::hostile] }
@@ -1099,7 +1099,7 @@
   replace: self.due = Some(since + self.settings.limits.link_timeout.min(trips.max(self.settings.limits.link_timeout)));
   killed-by: { tests: [server::link_handshake, server::link_dialing] }
 - name: call-refused-by-another-node-is-not-retried
-  file: core/src/call/mod.rs
+  file: core/src/proxy/call/mod.rs
   find: "first.unwrap_or(Reset { reason: route_error, started: false })"
   replace: "first.unwrap_or(Reset { reason: route_error, started: true })"
   killed-by: { tests: [server::links, server::link_failures] }
@@ -1119,36 +1119,36 @@
   replace: Some(avoided) if now > avoided.until => return false,
   killed-by: { tests: [server::link_failures] }
 - name: response-for-a-canceled-snapshot-is-accepted
-  file: core/src/gossip/snapshots.rs
+  file: core/src/cluster/gossip/snapshots.rs
   find: fetching.ask != Some(ask)
   replace: fetching.ask.is_none()
   killed-by: { tests: [gossip::snapshots] }
 
 # What only the simulator can be expected to find
 - name: retry-reuses-the-credit-of-the-first-attempt
-  file: core/src/call/body.rs
+  file: core/src/proxy/call/body.rs
   find: |-
     self.allowed = 0;
             self.requested = 0;
   replace: self.requested = 0;
   killed-by: { tests: [server::calls] }
 - name: a-drain-does-not-wait-for-its-acknowledgement
-  file: core/src/rpc/machine.rs
+  file: core/src/protocols/rpc/machine.rs
   find: if self.our_drain == Drain::Acknowledged && self.remote.open == 0 {
   replace: if matches!(self.our_drain, Drain::Asked | Drain::Acknowledged) && self.remote.open == 0 {
   killed-by: { tests: [rpc::lifecycle, rpc::tables, rpc::drain] }
 - name: credit-is-lost-while-data-is-queued
-  file: core/src/rpc/receive.rs
+  file: core/src/protocols/rpc/receive.rs
   find: if stream.outbound == Stage::Ended {
   replace: if stream.outbound == Stage::Ended || stream.has_queued_data() {
   killed-by: { tests: [rpc::calls] }
 - name: close-timeout-ignores-write-progress
-  file: core/src/ws/machine.rs
+  file: core/src/protocols/ws/machine.rs
   find: Stage::Closing { until, span } if count > 0 => *until = self.clock.now() + *span,
   replace: Stage::Closing { .. } if count > usize::MAX - 1 => {}
   killed-by: { tests: [ws::machine] }
 - name: 100-continue-is-dropped
-  file: core/src/call/mod.rs
+  file: core/src/proxy/call/mod.rs
   find: "!core::mem::replace(continued, true)"
   replace: core::mem::replace(continued, true)
   killed-by: { tests: [agent::forward] }
@@ -1190,7 +1190,7 @@
   replace: "!self.is_healthy(*place)"
   killed-by: { tests: [server::shortcuts] }
 - name: call-refused-by-a-shortcut-avoids-the-link
-  file: core/src/call/retry.rs
+  file: core/src/proxy/call/retry.rs
   find: self.is_refusal() && !shared
   replace: self.is_lost() && !shared
   killed-by: { tests: [server::shortcuts] }
@@ -1232,7 +1232,7 @@
   replace: "&& (tunnel.is_open() || true)"
   killed-by: { tests: [server::tcp] }
 - name: tcp-reset-overtakes-data-on-a-tunnel
-  file: core/src/rpc/outgoing.rs
+  file: core/src/protocols/rpc/outgoing.rs
   find: "stream.tcp || reset"
   replace: "stream.tcp && reset"
   killed-by: { tests: [agent::tcp] }
@@ -1252,12 +1252,12 @@
   replace: "false && rule.allows_client(call.tcp_client)"
   killed-by: { tests: [agent::tcp] }
 - name: a-half-closed-tcp-connection-is-closed
-  file: core/src/tcp/stream.rs
+  file: core/src/protocols/tcp/stream.rs
   find: self.outbound_ended && matches!(self.inbound, Inbound::Ended)
   replace: self.outbound_ended
   killed-by: { simulator: run --scenario tcp }
 - name: the-end-of-a-tcp-websocket-is-sent-as-data
-  file: core/src/tcp/websocket.rs
+  file: core/src/protocols/tcp/websocket.rs
   find: self.machine.send(Kind::Text, END.into());
   replace: self.machine.send(Kind::Binary, END.into());
   killed-by: { simulator: run --scenario tcp-ways }
@@ -1287,7 +1287,7 @@
   replace: owner(endpoint.as_str()).len() + tenant.len() > 0
   killed-by: { tests: [server::domains] }
 - name: a-late-proof-restores-a-claim
-  file: core/src/management/domain.rs
+  file: core/src/cluster/management/domain.rs
   find: saturating_add(is_claim.into())
   replace: saturating_sub(is_claim.into())
   killed-by: { tests: [server::domains] }
@@ -1314,114 +1314,114 @@
 
 # ACME
 - name: an-open-order-is-not-resumed
-  file: core/src/acme/job.rs
+  file: core/src/cluster/acme/job.rs
   find: open.take(), replaces.take()
   replace: open.take().filter(|_| false), replaces.take()
   killed-by: { tests: [simulator::acme] }
 - name: own-names-wait-behind-custom-domains
-  file: core/src/acme/schedule.rs
+  file: core/src/cluster/acme/schedule.rs
   find: "!wanted.is_own"
   replace: "false"
   killed-by: { tests: [simulator::acme_recovery] }
 - name: a-node-orders-what-it-cannot-store
-  file: core/src/acme/task.rs
+  file: core/src/cluster/acme/task.rs
   find: "success || is_last_resort"
   replace: "success || is_last_resort || id > 0"
   killed-by: { tests: [simulator::acme_recovery] }
 - name: a-suspended-order-withdraws-its-challenge
-  file: core/src/acme/peers.rs
+  file: core/src/cluster/acme/peers.rs
   find: "chain(unclaimed)"
   replace: "chain(unclaimed.take(0))"
   killed-by: { tests: [simulator::acme_recovery] }
 - name: a-failed-challenge-type-is-repeated
-  file: core/src/acme/attempt.rs
+  file: core/src/cluster/acme/attempt.rs
   find: "!attempts.fallback"
   replace: "false"
   killed-by: { tests: [simulator::acme_recovery] }
 - name: parked-order-loses-its-claim
-  file: core/src/acme/task.rs
+  file: core/src/cluster/acme/task.rs
   find: "remaining.as_ref()"
   replace: "remaining.as_ref().filter(|_| false)"
   killed-by: { tests: [simulator::acme_recovery] }
 - name: accounts-are-created-without-limit
-  file: core/src/acme/account.rs
+  file: core/src/cluster/acme/account.rs
   find: ">= ACCOUNTS_MAX"
   replace: ">= ACCOUNTS_MAX * 100"
   killed-by: { tests: [simulator::acme_recovery] }
 - name: a-challenge-is-validated-before-all-nodes-answer-it
-  file: core/src/acme/peers.rs
+  file: core/src/cluster/acme/peers.rs
   find: self.others.iter().all(|node| self.store.has_acknowledged(node, claim))
   replace: self.others.iter().any(|node| !self.store.has_acknowledged(node, claim))
   killed-by: { tests: [simulator::acme] }
 
 # History
 - name: agents-are-listed-by-their-claimed-id
-  file: core/src/history/view/agents.rs
+  file: core/src/cluster/history/view/agents.rs
   find: "agent.owner()"
   replace: "0"
   killed-by: { tests: [server::history] }
 - name: agent-takes-over-the-entry-of-another
-  file: core/src/history/machine.rs
+  file: core/src/cluster/history/machine.rs
   find: "agent.instance = agent.substitute_instance();"
   replace: "let _ = agent.substitute_instance();"
   killed-by: { tests: [server::history] }
 - name: history-keeps-the-older-revision
-  file: core/src/history/log.rs
+  file: core/src/cluster/history/log.rs
   find: other.revision > entry.revision
   replace: other.revision < entry.revision
   killed-by: { tests: [server::history] }
 - name: tunnels-of-a-dead-node-stay-open
-  file: core/src/history/nodes.rs
+  file: core/src/cluster/history/nodes.rs
   find: node == self.me || self.live.contains_key(&node)
   replace: node == self.me || self.others.contains_key(&node)
   killed-by: { tests: [simulator::history] }
 - name: expired-instance-outlives-a-clock-jump
-  file: core/src/history/machine.rs
+  file: core/src/cluster/history/machine.rs
   find: self.nodes.expire(self.store.oldest(self.now()));
   replace: ""
   killed-by: { simulator: replay ../found/expired-instance.yaml }
 - name: overwritten-history-entry-is-not-restored
-  file: core/src/history/store.rs
+  file: core/src/cluster/history/store.rs
   find: Missing::Own => Some(Duration::ZERO)
   replace: Missing::Own => None
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: rejected-webhook-events-keep-their-priority
-  file: core/src/history/webhook/mod.rs
+  file: core/src/cluster/history/webhook/mod.rs
   find: self.queue.push(now, endpoint, failures);
   replace: self.queue.push(now, endpoint, failures.min(0));
   killed-by: { tests: [server::webhook] }
 
 - name: webhook-omits-the-end-of-an-outage
-  file: core/src/history/webhook/mod.rs
+  file: core/src/cluster/history/webhook/mod.rs
   find: cx.online.contains(endpoint) == open.is_none()
   replace: cx.online.contains(endpoint) || open.is_some()
   killed-by: { tests: [simulator::history] }
 
 # Records
 - name: change-counts-as-stored-during-its-write
-  file: core/src/records/storage.rs
+  file: core/src/cluster/records/storage.rs
   find: sequence <= self.durable
   replace: sequence <= self.sent
   killed-by: { simulator: run --scenario stored-revocations }
 - name: failed-write-is-retried-as-an-append
-  file: core/src/records/storage.rs
+  file: core/src/cluster/records/storage.rs
   find: self.failures > 0 || self.cost > 2 * set.total_cost() + COMPACTION_SLACK
   replace: self.cost > 2 * set.total_cost() + COMPACTION_SLACK
   killed-by: { simulator: run --scenario stored-revocations }
 - name: pull-cursor-skips-a-change
-  file: core/src/records/pulls.rs
+  file: core/src/cluster/records/pulls.rs
   find: (page.through, !page.last)
   replace: (page.through + 1, !page.last)
   killed-by: { tests: [simulator::history] }
 - name: last-batch-of-records-is-not-stored
-  file: core/src/records/machine.rs
+  file: core/src/cluster/records/machine.rs
   find: self.storage.as_mut()?.flush(&self.set)
   replace: self.storage.as_mut()?.flush(&self.set).filter(|_| false)
   killed-by: { simulator: run --scenario stored-revocations }
 
 # Private endpoints and guards
 - name: open-agent-serves-beside-a-password
-  file: core/src/protection.rs
+  file: core/src/protocols/protection.rs
   find: Self::Unstated => other == Self::Exclusive,
   replace: Self::Unstated => false,
   killed-by: { tests: [server::precedence] }
@@ -1438,7 +1438,7 @@
 
 # Credentials
 - name: credential-secret-is-not-compared
-  file: core/src/management/grants.rs
+  file: core/src/cluster/management/grants.rs
   find: "token::hash(token).as_bytes()"
   replace: "credential.hash.as_bytes()"
   killed-by: { tests: [server::credentials] }
@@ -1453,17 +1453,17 @@
   replace: "None"
   killed-by: { tests: [server::credentials] }
 - name: connect-credential-can-manage
-  file: core/src/management/grants.rs
+  file: core/src/cluster/management/grants.rs
   find: "credential.scope != Scope::Manage"
   replace: "credential.scope != Scope::Manage && self.again"
   killed-by: { tests: [server::credentials] }
 - name: verification-outlasts-a-deletion
-  file: core/src/management/grants.rs
+  file: core/src/cluster/management/grants.rs
   find: "is_deleted || is_locked"
   replace: "is_deleted && is_locked"
   killed-by: { tests: [server::credentials] }
 - name: signed-token-outlasts-its-tenant
-  file: core/src/management/grants.rs
+  file: core/src/cluster/management/grants.rs
   find: "issued <= tenant.deleted"
   replace: "issued < tenant.deleted"
   killed-by: { tests: [server::credentials] }
@@ -1505,7 +1505,7 @@
   replace: "is_alone || *why == Missing::Other"
   killed-by: { tests: [server::isolation] }
 - name: clean-shutdown-counts-as-lost
-  file: core/src/history/view/losses.rs
+  file: core/src/cluster/history/view/losses.rs
   find: "cause != Cause::Shutdown"
   replace: "cause != Cause::Unknown"
   killed-by: { tests: [server::problems] }
@@ -1532,34 +1532,34 @@
   replace: "(listener.rule.as_deref().is_none_or(allows) || true)"
   killed-by: { tests: [agent::tcp] }
 - name: unacknowledged-data-is-not-replayed
-  file: core/src/resume/sender.rs
+  file: core/src/protocols/resume/sender.rs
   find: "self.in_flight.append(&mut self.unsent);"
   replace: "self.in_flight = core::mem::take(&mut self.unsent);"
   killed-by: { tests: [ws::resumption] }
 - name: revocation-only-suspends
-  file: core/src/resume/mod.rs
+  file: core/src/protocols/resume/mod.rs
   find: "|| REFUSALS.contains(&reason)"
   replace: "|| reason == GONE"
   killed-by: { tests: [ws::resumption] }
 - name: pings-count-as-activity
-  file: core/src/resume/record.rs
+  file: core/src/protocols/resume/record.rs
   find: "Item::Header(FIN | CREDIT, _)"
   replace: "Item::Header(..)"
   killed-by: { tests: [server::tcp] }
 - name: resumable-data-needs-no-credit
-  file: core/src/resume/receiver.rs
+  file: core/src/protocols/resume/receiver.rs
   find: "self.advance(count)?;"
   replace: "self.advance(count)?; self.credit += count;"
   killed-by: { tests: [ws::resumption] }
 - name: lost-call-is-never-replaced
-  file: core/src/resume/machine.rs
+  file: core/src/protocols/resume/machine.rs
   find: self.liveness.needs_call()
   replace: "false"
   killed-by: { tests: [simulator::tcp] }
 
 # Usage and bandwidth
 - name: usage-versions-are-added
-  file: core/src/management/usage/page.rs
+  file: core/src/cluster/management/usage/page.rs
   find: combine(totals, u64::max)
   replace: add(totals)
   killed-by: { tests: [server::usage] }
@@ -1611,7 +1611,7 @@
   replace: "endpoint != Err(Reason::Internal)"
   killed-by: { tests: [server::scopes] }
 - name: history-of-a-deleted-tenant-returns
-  file: core/src/history/store.rs
+  file: core/src/cluster/history/store.rs
   find: "log.epoch < epoch"
   replace: "log.epoch < epoch && false"
   killed-by: { tests: [server::webhook] }
@@ -1630,12 +1630,12 @@
 
 # Traffic
 - name: later-reading-replaces-the-counts-of-its-step
-  file: core/src/traffic/series.rs
+  file: core/src/proxy/traffic/series.rs
   find: sum.add_encoded(bytes)
   replace: sum.add_encoded(&[])
   killed-by: { tests: [server::traffic] }
 - name: meter-counts-only-the-first-sample
-  file: core/src/traffic/meter.rs
+  file: core/src/proxy/traffic/meter.rs
   find: reading.counts.count(&sample)
   replace: if found.is_none() { reading.counts.count(&sample) }
   killed-by: { simulator: swarm --seeds 0..20 }
@@ -1645,12 +1645,12 @@
   replace: "records.reconcile = |_, _| None;"
   killed-by: { tests: [server::management] }
 - name: concurrent-change-lifts-suspension
-  file: core/src/management/objects.rs
+  file: core/src/cluster/management/objects.rs
   find: "tenant.suspended || other.suspended"
   replace: "tenant.suspended"
   killed-by: { tests: [server::management] }
 - name: deleted-rule-merges-as-unrestricted
-  file: core/src/management/rule.rs
+  file: core/src/cluster/management/rule.rs
   find: "later.zip(earlier)"
   replace: "Some((later.unwrap_or_default(), earlier.unwrap_or_default()))"
   killed-by: { tests: [server::management] }
@@ -1660,7 +1660,7 @@
   replace: "return Ok(());"
   killed-by: { tests: [server::management] }
 - name: new-tenant-inherits-credentials
-  file: core/src/management/index.rs
+  file: core/src/cluster/management/index.rs
   find: "it.epoch == entry.generation"
   replace: "it.epoch >= entry.generation"
   killed-by: { tests: [server::management] }
@@ -1675,7 +1675,7 @@
   replace: "lacks_copy = false;"
   killed-by: { tests: [server::records_cluster] }
 - name: traffic-total-covers-one-endpoint
-  file: core/src/traffic/store.rs
+  file: core/src/proxy/traffic/store.rs
   find: total.counts.add(&reading.counts)
   replace: total.counts.clone_from(&reading.counts)
   killed-by: { simulator: swarm --seeds 0..20 }
@@ -1736,17 +1736,17 @@
   replace: round_trips + delivery / 100
   killed-by: { tests: [agent::drain] }
 - name: outage-drops-the-last-bytes-of-a-session
-  file: core/src/rpc/heartbeat.rs
+  file: core/src/protocols/rpc/heartbeat.rs
   find: self.heartbeat.pongs_needed > 0
   replace: "false"
   killed-by: { simulator: replay ../found/ended-during-outage.yaml }
 - name: write-timeout-ends-sessions-in-a-one-way-outage
-  file: core/src/tunnel/hold.rs
+  file: core/src/protocols/tunnel/hold.rs
   find: "|| is_blocked"
   replace: ""
   killed-by: { simulator: replay ../found/write-timeout-during-outage.yaml }
 - name: outage-extends-a-short-write-timeout
-  file: core/src/tunnel/hold.rs
+  file: core/src/protocols/tunnel/hold.rs
   find: "if extends_writes &&"
   replace: "if"
   killed-by: { tests: [server::outages] }

@@ -298,67 +298,49 @@
 
 extern crate alloc;
 
-mod acme;
+// The layers, lowest first. A module imports only from its own layer and from the layers above it
+// in this list, which `.ci/purity` checks. Blank lines keep rustfmt from sorting them.
+mod basics;
+
+mod protocols;
+
+pub mod routing;
+
+mod access;
+
+mod interface;
+
+mod proxy;
+
+mod cluster;
+
 pub mod agent;
-mod answer;
-mod api;
-#[doc(hidden)]
-pub mod auth;
-mod backoff;
-mod bearer;
-mod call;
-mod challenges;
-mod client_hello;
+
+pub mod server;
+
 mod compat;
-mod counters;
-pub mod endpoints;
-mod error_page;
-pub mod event;
-mod exposition;
-mod fault;
-mod forward;
-#[doc(hidden)]
-pub mod gossip;
-pub mod head;
-mod history;
-pub mod host;
-pub mod http1;
-pub mod http2;
-pub mod id;
+
 #[doc(hidden)]
 pub mod internal;
-pub mod limits;
-mod login;
-pub mod machine;
-mod management;
-pub mod note;
-pub mod outbox;
-mod port;
-mod private_link;
-mod protection;
-mod proxy_protocol;
-pub mod quotas;
-pub mod reason;
-mod rebinding;
-mod records;
-mod resume;
-pub mod routing;
-pub mod rpc;
-pub mod seed;
-pub mod server;
-mod shared_map;
-mod socket;
-mod stream_map;
-mod tcp;
+
+// The public modules of the private layers.
 #[doc(hidden)]
-pub mod throttle;
-pub mod time;
-pub mod timers;
-mod traffic;
-pub mod tunnel;
-mod varint;
-pub mod wall;
-pub mod ws;
+pub use access::auth;
+pub use access::{endpoints, quotas};
+#[doc(hidden)]
+pub use basics::throttle;
+pub use basics::{id, limits, machine, outbox, reason, seed, time, timers, wall};
+#[doc(hidden)]
+pub use cluster::gossip;
+pub use interface::{event, host, note};
+pub use protocols::{head, http1, http2, rpc, tunnel, ws};
+
+use access::{login, private_link, rebinding};
+use agent::forward;
+use basics::{backoff, counters, fault, port, shared_map, stream_map, varint};
+use cluster::{acme, api, challenges, history, management, records};
+use protocols::{bearer, client_hello, protection, proxy_protocol, resume, socket, tcp};
+use proxy::{answer, call, error_page, exposition, traffic};
 
 #[doc(hidden)]
 pub use compat::prefetch;

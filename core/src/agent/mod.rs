@@ -17,6 +17,7 @@ mod backends;
 pub(crate) mod calls;
 pub(crate) mod capture;
 mod drain_timeout;
+pub(crate) mod forward;
 pub(crate) mod gate;
 mod handovers;
 pub(crate) mod health;

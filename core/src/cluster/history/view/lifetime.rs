@@ -9,11 +9,11 @@ use alloc::vec::Vec;
 
 /// The latest occurrence of an entry.
 #[derive(Clone, Copy)]
-pub(in crate::history) struct Span<'a> {
-    pub(in crate::history) entry: &'a Entry,
+pub(in crate::cluster::history) struct Span<'a> {
+    pub(in crate::cluster::history) entry: &'a Entry,
     /// When and why the span ended, or `None` if it lasts. A pause or an unhealthy period that
     /// ended while the agent stayed connected has [`Cause::Unknown`].
-    pub(in crate::history) end: Option<(Millis, Cause)>,
+    pub(in crate::cluster::history) end: Option<(Millis, Cause)>,
 }
 
 impl Span<'_> {
@@ -38,13 +38,13 @@ pub(super) struct Period<'a> {
 }
 
 /// The periods in which an endpoint's agents were connected, paused or unhealthy.
-pub(in crate::history) struct Lifetime<'a> {
+pub(in crate::cluster::history) struct Lifetime<'a> {
     /// Sorted by kind, agent and time.
     pub(super) periods: Vec<Period<'a>>,
 }
 
 impl<'a> Lifetime<'a> {
-    pub(in crate::history) fn of(log: &'a Log, nodes: &Nodes) -> Self {
+    pub(in crate::cluster::history) fn of(log: &'a Log, nodes: &Nodes) -> Self {
         let lasting = log.entries.iter().filter(|entry| entry.kind <= Kind::Unhealthy);
         let span = |entry| {
             let end = nodes.end_of(entry).map(|(at, cause)| (at, cause.unwrap_or(Cause::Unknown)));
@@ -88,22 +88,22 @@ impl<'a> Lifetime<'a> {
     }
 
     /// Returns whether any tunnel is recorded as open.
-    pub(in crate::history) fn is_connected(&self) -> bool {
+    pub(in crate::cluster::history) fn is_connected(&self) -> bool {
         self.last_tunnel().is_some_and(|span| span.end.is_none())
     }
 
     /// Returns whether any tunnel was open at `time`.
-    pub(in crate::history) fn was_connected_at(&self, time: Millis) -> bool {
+    pub(in crate::cluster::history) fn was_connected_at(&self, time: Millis) -> bool {
         self.tunnels().any(|period| period.first.start() < time && time < period.last.until())
     }
 
     /// Returns the tunnel that closed last, or one that is open.
-    pub(in crate::history) fn last_tunnel(&self) -> Option<Span<'a>> {
+    pub(in crate::cluster::history) fn last_tunnel(&self) -> Option<Span<'a>> {
         self.tunnels().map(|period| period.last).max_by_key(|it| (it.until(), it.entry.key()))
     }
 
     /// Returns when the first agent connected after `time`.
-    pub(in crate::history) fn connected_after(&self, time: Millis) -> Option<Millis> {
+    pub(in crate::cluster::history) fn connected_after(&self, time: Millis) -> Option<Millis> {
         self.tunnels().map(|period| period.first.start()).filter(|start| *start >= time).min()
     }
 }

@@ -33,7 +33,7 @@ struct Data<'a> {
 }
 
 /// Returns the JSON body of the event that `notice` stands for.
-pub(in crate::history) fn webhook_body(
+pub(in crate::cluster::history) fn webhook_body(
     id: &str,
     endpoint: &EndpointId,
     notice: &Notice,
@@ -66,7 +66,10 @@ pub(in crate::history) fn webhook_body(
 }
 
 /// Returns the body for a chat that rejects fields other than `text`.
-pub(in crate::history) fn webhook_text_body(endpoint: &EndpointId, notice: &Notice) -> String {
+pub(in crate::cluster::history) fn webhook_text_body(
+    endpoint: &EndpointId,
+    notice: &Notice,
+) -> String {
     format!("{{\"text\":{}}}", serde_json::Value::String(text(endpoint, notice)))
 }
 

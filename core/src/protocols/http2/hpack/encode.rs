@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 /// The HPACK encoder of one connection.
 #[derive(Default, Debug)]
-pub(in crate::http2) struct Encoder {
+pub(in crate::protocols::http2) struct Encoder {
     table: Table,
     /// The smallest dynamic table size since the previous header block, or `None` if the size has
     /// not changed. The next block must signal this size to the peer.
@@ -15,7 +15,7 @@ pub(in crate::http2) struct Encoder {
 
 impl Encoder {
     /// Applies the peer's limit on the size of the dynamic table.
-    pub(in crate::http2) fn resize(&mut self, size_max: usize) {
+    pub(in crate::protocols::http2) fn resize(&mut self, size_max: usize) {
         let size_max = size_max.min(TABLE_BYTES);
         if size_max != self.table.size_max() {
             self.smallest = Some(self.smallest.map_or(size_max, |size| size.min(size_max)));
@@ -26,7 +26,7 @@ impl Encoder {
     /// Starts a header block, with dynamic table size updates if the size has changed. The smallest
     /// size comes first, because it determines which entries are evicted, and then the current size
     /// (RFC 7541, section 4.2).
-    pub(in crate::http2) fn begin(&mut self, out: &mut Vec<u8>) {
+    pub(in crate::protocols::http2) fn begin(&mut self, out: &mut Vec<u8>) {
         if let Some(smallest) = self.smallest.take() {
             integer(smallest, 5, 0x20, out);
             if smallest != self.table.size_max() {
@@ -36,7 +36,12 @@ impl Encoder {
     }
 
     /// Encodes one field. The name must be lowercase.
-    pub(in crate::http2) fn field(&mut self, name: &[u8], value: &[u8], out: &mut Vec<u8>) {
+    pub(in crate::protocols::http2) fn field(
+        &mut self,
+        name: &[u8],
+        value: &[u8],
+        out: &mut Vec<u8>,
+    ) {
         let found = self.table.find(name, value);
         let (prefix, pattern) = match (found, indexing(name, value)) {
             (Found::Field(index), _) => return integer(index, 7, 0x80, out),

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 /// The HPACK decoder of one connection.
 #[derive(Default, Debug)]
-pub(in crate::http2) struct Decoder {
+pub(in crate::protocols::http2) struct Decoder {
     table: Table,
     /// Scratch buffer for the literal field that is being decoded.
     text: Vec<u8>,
@@ -16,7 +16,7 @@ impl Decoder {
     /// Decodes a complete header block and calls the closure with each name and value.
     ///
     /// Decoding cannot stop early, because the next block depends on the table updates in this one.
-    pub(in crate::http2) fn decode(
+    pub(in crate::protocols::http2) fn decode(
         &mut self,
         mut block: &[u8],
         mut on_field: impl FnMut(&[u8], &[u8]),

@@ -62,7 +62,10 @@ impl Page {
 }
 
 /// Returns the value that replaces two versions of a page, unless `later` includes `earlier`.
-pub(in crate::management) fn reconcile(later: &Record, earlier: &Record) -> Option<Vec<u8>> {
+pub(in crate::cluster::management) fn reconcile(
+    later: &Record,
+    earlier: &Record,
+) -> Option<Vec<u8>> {
     let mut page = Page::decode(later)?;
     for (cell, totals) in Page::decode(earlier)?.0 {
         page.0.entry(cell).or_default().combine(totals, u64::max);

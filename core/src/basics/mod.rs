@@ -1,0 +1,22 @@
+//! Time, randomness, IDs, limits, errors, collections and the [`Machine`](machine::Machine) trait.
+//!
+//! A module belongs here if it depends on no protocol and any other layer may use it.
+
+pub(crate) mod backoff;
+pub(crate) mod counters;
+pub(crate) mod fault;
+pub mod id;
+pub mod limits;
+pub mod machine;
+pub mod outbox;
+pub(crate) mod port;
+pub mod reason;
+pub mod seed;
+pub(crate) mod shared_map;
+pub(crate) mod stream_map;
+#[doc(hidden)]
+pub mod throttle;
+pub mod time;
+pub mod timers;
+pub(crate) mod varint;
+pub mod wall;

@@ -1,0 +1,5 @@
+//! The interface between state machines and their drivers: inputs, actions and events for logs.
+
+pub mod event;
+pub mod host;
+pub mod note;
