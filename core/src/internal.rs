@@ -1,10 +1,10 @@
 //! Items for Pico's own crates. They are not part of the stable API and can change in any release.
 
-pub use crate::backoff::Backoff;
+pub use crate::basics::backoff::Backoff;
 
 /// The ACME client.
 pub mod acme {
-    pub use crate::acme::{
+    pub use crate::cluster::acme::{
         Action, Certificate, Challenge, Counters, Crypto, Event, ExternalAccount, Input, Leaf,
         Manager, Method, Options, RenewalState, Request, Response, Status, Wanted,
         certificate_name, is_private,
@@ -13,7 +13,7 @@ pub mod acme {
 
 /// The requests of the admin API.
 pub mod admin {
-    pub use crate::auth::read_only::{is_read_only, make_read_only};
+    pub use crate::access::auth::read_only::{is_read_only, make_read_only};
     pub use crate::server::admin::{Caller, Operation, Renderer, Request, RequestId, Response};
     pub use crate::server::cluster_query::{ClusterJob, Job, Parameters};
     pub use crate::server::node::revocations::Edit;
@@ -22,6 +22,8 @@ pub mod admin {
 
 /// The state machine of an agent, with all features, and its options and messages.
 pub mod agent {
+    pub use crate::access::endpoints::prefix::PathPrefix;
+    pub use crate::access::private_link::PrivateLink;
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client, accept_http};
     pub use crate::agent::gate::Gate;
     pub use crate::agent::health::options::{HealthCheck, HealthProbe};
@@ -33,14 +35,12 @@ pub mod agent {
         TcpOptions,
     };
     pub use crate::agent::status::{Outcomes, Status};
-    pub use crate::endpoints::prefix::PathPrefix;
-    pub use crate::private_link::PrivateLink;
-    pub use crate::protection::{AccessReport, LOGIN_UNSUPPORTED};
+    pub use crate::protocols::protection::{AccessReport, LOGIN_UNSUPPORTED};
 }
 
 /// The JSON responses of cluster-wide queries.
 pub mod api {
-    pub use crate::api::{
+    pub use crate::cluster::api::{
         Absence, Envelope, Error, Identity, MissingNode, Text, history, management, problems,
         traffic,
     };
@@ -48,7 +48,7 @@ pub mod api {
 
 /// The keys of endpoint rules for login and for requests that need no credentials.
 pub mod authentication {
-    pub use crate::endpoints::authentication::{Authentication, configure, uses_login};
+    pub use crate::access::endpoints::authentication::{Authentication, configure, uses_login};
 }
 
 /// A node's certificates, and its ACME client.
@@ -59,7 +59,7 @@ pub mod certificates {
 
 /// The responses to ACME challenges.
 pub mod challenges {
-    pub use crate::challenges::{
+    pub use crate::cluster::challenges::{
         DNS_CONNECTIONS_MAX, DnsResponder, HttpChallenges, UDP_EXCESS_BYTES_PER_SECOND, Zones,
     };
 }
@@ -72,7 +72,7 @@ pub mod capture {
 
 /// The server name in a TLS handshake.
 pub mod client_hello {
-    pub use crate::client_hello::{HELLO_MAX, Parsed, parse};
+    pub use crate::protocols::client_hello::{HELLO_MAX, Parsed, parse};
 }
 
 /// The DNS queries for custom domains.
@@ -82,18 +82,18 @@ pub mod domains {
 
 /// The digests by which nodes compare their configuration.
 pub mod digests {
-    pub use crate::endpoints::digest::{digest, rules_digest};
+    pub use crate::access::endpoints::digest::{digest, rules_digest};
 }
 
 /// The state machine of `pico forward`.
 pub mod forward {
-    pub use crate::forward::{Failure, Forwarder, Message, Options, Outcome, Report};
+    pub use crate::agent::forward::{Failure, Forwarder, Message, Options, Outcome, Report};
 }
 
 /// The history of agents' connections, and the webhook.
 pub mod history {
-    pub use crate::history::view::{AgentFilter, Cursor, OfflineFilter, Window};
-    pub use crate::history::{
+    pub use crate::cluster::history::view::{AgentFilter, Cursor, OfflineFilter, Window};
+    pub use crate::cluster::history::{
         Action, Agent, Cause, Deletion, Delivery, History, Input, Introduction, Observation,
         Options, Outage, Outcome, PeerState, Stranger, TunnelChange, Validity, WebhookOptions,
     };
@@ -101,18 +101,18 @@ pub mod history {
 
 /// Building blocks of hosts and their drivers.
 pub mod host {
-    pub use crate::host::race::{ATTEMPT_DELAY, Race};
-    pub use crate::host::recipient::Recipient;
+    pub use crate::interface::host::race::{ATTEMPT_DELAY, Race};
+    pub use crate::interface::host::recipient::Recipient;
 }
 
 /// Indexes for long lists of rules.
 pub mod index {
-    pub use crate::endpoints::index::{AffixMap, PatternIndex};
+    pub use crate::access::endpoints::index::{AffixMap, PatternIndex};
 }
 
 /// Browser login.
 pub mod login {
-    pub use crate::login::{AllowList, Identity};
+    pub use crate::access::login::{AllowList, Identity};
     pub use crate::server::login::{
         Failure, Keys, Provider, Redemption, SECRET_MIN, Settings, callback_url,
     };
@@ -120,16 +120,16 @@ pub mod login {
 
 /// The objects that are managed at run time.
 pub mod management {
-    pub use crate::management::grants::{CredentialCheck, CredentialError};
-    pub use crate::management::token::{InviteWriter, is_credential};
-    pub use crate::management::{
+    pub use crate::basics::shared_map::SharedMap;
+    pub use crate::cluster::management::grants::{CredentialCheck, CredentialError};
+    pub use crate::cluster::management::token::{InviteWriter, is_credential};
+    pub use crate::cluster::management::{
         AccessMode, ActiveCredential, ActiveRule, Credential, Domain, Index, Registry, Rule, Scope,
         Tenant, TenantLimits, TenantState, owner, reconcile, tenant_name,
     };
+    pub use crate::proxy::traffic::Totals;
     pub use crate::server::management::Command;
     pub use crate::server::management::backup::decode_page;
-    pub use crate::shared_map::SharedMap;
-    pub use crate::traffic::Totals;
 }
 
 /// The secrets of private links in HTTP messages.
@@ -139,36 +139,39 @@ pub mod link {
 
 /// The values of access rules.
 pub mod rule_values {
-    pub use crate::endpoints::values::{add_method, network, path};
+    pub use crate::access::endpoints::values::{add_method, network, path};
 }
 
 /// The endpoint rules that enable TLS passthrough.
 pub mod passthrough {
-    pub use crate::endpoints::passthrough::{enable, exact_hosts, is_used, select};
+    pub use crate::access::endpoints::passthrough::{enable, exact_hosts, is_used, select};
 }
 
 /// Hashed passwords, and the messages through which a driver verifies them.
 pub mod passwords {
-    pub use crate::endpoints::hashes::{InvalidUser, PasswordHash, Scheme};
-    pub use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
-    pub use crate::endpoints::users::{Lookup, add_user, is_same_list, look_up};
+    pub use crate::access::endpoints::hashes::{InvalidUser, PasswordHash, Scheme};
+    pub use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
+    pub use crate::access::endpoints::users::{Lookup, add_user, is_same_list, look_up};
 }
 
 /// The TLS negotiation of PostgreSQL.
 pub mod postgres {
-    pub use crate::tcp::postgres::{ACCEPT, DECLINE, Opening, REQUEST_BYTES, SSL_REQUEST, parse};
+    pub use crate::protocols::tcp::postgres::{
+        ACCEPT, DECLINE, Opening, REQUEST_BYTES, SSL_REQUEST, parse,
+    };
 }
 
 /// The PROXY protocol.
 pub mod proxy_protocol {
-    pub use crate::proxy_protocol::{
+    pub use crate::protocols::proxy_protocol::{
         Addresses, Error, HEADER_MAX, Parsed, encode_v1, encode_v2, parse,
     };
 }
 
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
-    pub use crate::error_page::{ErrorPage, InvalidTemplate, escape_html};
+    pub use crate::proxy::error_page::{ErrorPage, InvalidTemplate, escape_html};
+    pub use crate::proxy::traffic::Counts as TrafficCounts;
     pub use crate::server::assembly::{Assembly, Stored};
     pub use crate::server::message::{Message, ToDriver, ToNode, ToVerifier, ToWorker};
     pub use crate::server::node::Node;
@@ -178,34 +181,35 @@ pub mod server {
         AvoidedUpstreams, Details, HealthDetails, Receipt, Render,
     };
     pub use crate::server::worker::Worker;
-    pub use crate::traffic::Counts as TrafficCounts;
 }
 
 /// The two ends of a resumable TCP connection.
 pub mod resume {
-    pub use crate::resume::{Action, Budget, End, Machine, Role, TIMEOUT, WINDOW_MIN_BYTES};
+    pub use crate::protocols::resume::{
+        Action, Budget, End, Machine, Role, TIMEOUT, WINDOW_MIN_BYTES,
+    };
 }
 
 /// The client's side of a connection to a TCP endpoint.
 pub mod tcp {
-    pub use crate::tcp::{Action, PATH, SUBPROTOCOL, Stream, UNSUPPORTED};
+    pub use crate::protocols::tcp::{Action, PATH, SUBPROTOCOL, Stream, UNSUPPORTED};
 }
 
 /// The recognition of invites in text.
 pub mod invite {
-    pub use crate::auth::invite::{contains_invite, invite_starts};
+    pub use crate::access::auth::invite::{contains_invite, invite_starts};
 }
 
 /// The revocations that a node enforces.
 pub mod revocations {
-    pub use crate::auth::index::{CLOCK_SKEW, Change, Index, Update};
-    pub use crate::auth::jwt::contains_jwt;
+    pub use crate::access::auth::index::{CLOCK_SKEW, Change, Index, Update};
+    pub use crate::access::auth::jwt::contains_jwt;
     pub use crate::server::node::revocations::list::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
 }
 
 /// Replicated records.
 pub mod records {
-    pub use crate::records::{
+    pub use crate::cluster::records::{
         Action, Batch, Input, KEY_MAX, Kind, Machine, NEVER, Options, PULLS_MAX, Page, Push,
         Record, Request, Summary, VALUE_MAX, WriteError,
     };

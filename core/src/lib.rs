@@ -272,6 +272,9 @@
 //! | [`note`], [`event`] | Events for logs and the terminal |
 //! | [`seed`], [`time`], [`timers`] | Random numbers, monotonic time and timer queues |
 //!
+//! The source groups these modules into layers, such as `basics` and `protocols`, which are not
+//! part of their public paths.
+//!
 //! These pages show what an embedding program needs. Gossip, token handling, the routing table and
 //! the status reports are hidden, and documented in the source.
 //! The wire protocols are specified in the repository's `spec/` directory.
@@ -334,13 +337,6 @@ pub use basics::{id, limits, machine, outbox, reason, seed, time, timers, wall};
 pub use cluster::gossip;
 pub use interface::{event, host, note};
 pub use protocols::{head, http1, http2, rpc, tunnel, ws};
-
-use access::{login, private_link, rebinding};
-use agent::forward;
-use basics::{backoff, counters, fault, port, shared_map, stream_map, varint};
-use cluster::{acme, api, challenges, history, management, records};
-use protocols::{bearer, client_hello, protection, proxy_protocol, resume, socket, tcp};
-use proxy::{answer, call, error_page, exposition, traffic};
 
 #[doc(hidden)]
 pub use compat::prefetch;

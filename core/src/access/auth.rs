@@ -11,10 +11,10 @@ pub(crate) mod jwt;
 pub(crate) mod read_only;
 mod revocation;
 
-pub use crate::bearer::{TOKEN_MAX, Token};
+pub use crate::protocols::bearer::{TOKEN_MAX, Token};
 pub use revocation::{Revocation, Revoked, RevokedName};
 
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
 use alloc::borrow::ToOwned as _;
 use alloc::string::String;
@@ -160,6 +160,7 @@ pub(crate) const CREDENTIAL_ISSUER: &str = "pico-credential";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::protocols::head::Fields;
 
     fn find(values: &[&str]) -> Option<Result<Token, Reason>> {
         let mut fields = Fields::new();

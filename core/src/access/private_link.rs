@@ -1,6 +1,6 @@
 //! The secrets of a private link (`spec/private-links.md`).
 
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
 use alloc::string::String;
 use data_encoding::BASE32_DNSSEC;
 use subtle::ConstantTimeEq as _;

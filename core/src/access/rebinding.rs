@@ -3,8 +3,8 @@
 //! A web page can make its own host name resolve to a loopback address. Its requests then reach
 //! the port, but still carry the page's name in `Host`.
 
-use crate::head::RequestHead;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::RequestHead;
 use crate::routing::{host_name, host_of};
 use alloc::string::String;
 

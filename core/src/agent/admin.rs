@@ -2,15 +2,15 @@
 
 use super::message::Message;
 use super::status::Status;
-use crate::answer::{self, Reply};
-use crate::exposition::{About, Format, Written, negotiate_format};
-use crate::head::RequestHead;
-use crate::host::{Action, Address, App, Input, Io};
-use crate::http1::server as http1;
-use crate::id::{ConnId, WorkerId};
-use crate::reason::Reason;
-use crate::rebinding;
-use crate::time::Instant;
+use crate::access::rebinding;
+use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::interface::host::{Action, Address, App, Input, Io};
+use crate::protocols::head::RequestHead;
+use crate::protocols::http1::server as http1;
+use crate::proxy::answer::{self, Reply};
+use crate::proxy::exposition::{About, Format, Written, negotiate_format};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;

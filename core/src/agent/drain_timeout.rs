@@ -2,9 +2,9 @@
 
 use super::calls::CallId;
 use super::liveness::{LATE, STALL_TIMEOUT};
-use crate::time::Instant;
-use crate::tunnel;
-use crate::varint::wide;
+use crate::basics::time::Instant;
+use crate::basics::varint::wide;
+use crate::protocols::tunnel;
 use core::time::Duration;
 
 type Tunnel = tunnel::Machine<CallId>;

@@ -1,8 +1,8 @@
 //! Credentials other than a password that a listener can require (`spec/access.md`).
 
-use crate::login::{AllowList, Identity};
-use crate::private_link::PrivateLink;
-use crate::wall::Wall;
+use crate::access::login::{AllowList, Identity};
+use crate::access::private_link::PrivateLink;
+use crate::basics::wall::Wall;
 
 /// What a client of an HTTP listener must present.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,7 +4,7 @@ use super::io::{Io, Timer};
 use super::listeners::{ListenerKey, Listeners};
 use super::message::ListenerId;
 use super::tunnels::Tunnels;
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;

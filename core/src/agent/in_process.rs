@@ -4,10 +4,10 @@
 //! whose transport identifies the service and whose address is that of the client. The service sees
 //! that address as its peer, so a connection carries the calls of only one client address.
 
-use crate::head::{RequestHead, address};
-use crate::host::Wire;
-use crate::http1::rules;
-use crate::tcp;
+use crate::interface::host::Wire;
+use crate::protocols::head::{RequestHead, address};
+use crate::protocols::http1::rules;
+use crate::protocols::tcp;
 use alloc::string::String;
 use core::net::{Ipv4Addr, SocketAddr};
 

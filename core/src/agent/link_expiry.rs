@@ -4,7 +4,7 @@
 
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey};
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::mem;

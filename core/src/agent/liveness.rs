@@ -1,9 +1,9 @@
 //! Detects that a tunnel has stalled, long before its heartbeat times out (`spec/outages.md`).
 
 use super::calls::CallId;
-use crate::machine::Machine as _;
-use crate::time::Instant;
-use crate::{rpc, tunnel};
+use crate::basics::machine::Machine as _;
+use crate::basics::time::Instant;
+use crate::protocols::{rpc, tunnel};
 use core::time::Duration;
 
 type Tunnel = tunnel::Machine<CallId>;

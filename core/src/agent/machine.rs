@@ -31,16 +31,16 @@ use super::shortcuts::Shortcuts;
 use super::status::Status;
 use super::tunnels::{Slot, Tunnels};
 use super::uplinks::{UplinkEvent, Uplinks};
-use crate::host::{Action, Address, Event, Host, Input, Notice};
-use crate::id::{ConnId, WorkerId};
-use crate::limits::Limits;
-use crate::machine::Machine;
-use crate::note::Note;
-use crate::outbox::Outbox;
-use crate::reason::Reason;
-use crate::rpc;
-use crate::seed::Seed;
-use crate::time::Instant;
+use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::limits::Limits;
+use crate::basics::machine::Machine;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::interface::host::{Action, Address, Event, Host, Input, Notice};
+use crate::interface::note::Note;
+use crate::protocols::rpc;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -499,7 +499,7 @@ impl Agent {
     /// waited for its lookup.
     fn on_resolved(&mut self, Answer { name, waiters, result, removed, outage }: Answer) {
         if let Some((host, fault)) = outage {
-            self.io.events.push(crate::event::Event::LookupFailed { host, fault });
+            self.io.events.push(crate::interface::event::Event::LookupFailed { host, fault });
         }
         for conn in self.io.outdate(&removed) {
             if self.services.connection(conn).is_some_and(|state| !state.is_dialing()) {
@@ -655,7 +655,10 @@ impl Host for Agent {
     }
 
     fn is_contended(&self, conn: ConnId) -> bool {
-        self.tunnels.uplinks.tunnel(conn).is_some_and(crate::tunnel::Machine::is_contended)
+        self.tunnels
+            .uplinks
+            .tunnel(conn)
+            .is_some_and(crate::protocols::tunnel::Machine::is_contended)
     }
 
     fn is_raw(&self, conn: ConnId) -> bool {
@@ -682,7 +685,7 @@ impl Host for Agent {
         (notice == Notice::NetworkChanged).then_some(Message::NetworkChanged)
     }
 
-    fn poll_event(&mut self) -> Option<crate::event::Event> {
+    fn poll_event(&mut self) -> Option<crate::interface::event::Event> {
         self.io.events.poll()
     }
 }

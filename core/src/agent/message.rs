@@ -5,10 +5,10 @@ use super::capture::exchange::Replay;
 use super::options::ListenerOptions;
 use super::settings::SettingsError;
 use super::status::Status;
-use crate::endpoints::Users;
-use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
-use crate::head::valid_target;
-use crate::id::WorkerId;
+use crate::access::endpoints::Users;
+use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
+use crate::basics::id::WorkerId;
+use crate::protocols::head::valid_target;
 use alloc::boxed::Box;
 use alloc::string::String;
 

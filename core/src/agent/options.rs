@@ -9,13 +9,13 @@ use super::settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, check_address,
     service_name,
 };
-use crate::endpoints::EndpointRule;
-use crate::endpoints::prefix::PathPrefix;
-use crate::head::{valid_target, valid_value};
-use crate::host::Wire;
-use crate::id::WorkerId;
+use crate::access::endpoints::EndpointRule;
+use crate::access::endpoints::prefix::PathPrefix;
+use crate::basics::id::WorkerId;
+use crate::interface::host::Wire;
+use crate::protocols::head::{valid_target, valid_value};
+use crate::protocols::rpc::Identity;
 use crate::routing::EndpointId;
-use crate::rpc::Identity;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -101,8 +101,8 @@ impl Options {
             keep_running: false,
             tunnels: 2,
             grace: Duration::from_mins(1),
-            unresponsive_timeout: crate::http2::UNRESPONSIVE_TIMEOUT,
-            resume_timeout: crate::resume::TIMEOUT,
+            unresponsive_timeout: crate::protocols::http2::UNRESPONSIVE_TIMEOUT,
+            resume_timeout: crate::protocols::resume::TIMEOUT,
             log_requests: false,
             log_queries: false,
             diagnose_services: false,

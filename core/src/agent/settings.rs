@@ -1,13 +1,13 @@
 //! The addresses and protocols in an agent's configuration.
 
-use crate::host::Wire;
+use crate::interface::host::Wire;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use core::net::Ipv6Addr;
 use thiserror::Error;
 
 /// The maximum number of tunnels per listener, each to a different node.
-pub const TUNNELS_MAX: usize = crate::tunnel::PER_LISTENER_MAX;
+pub const TUNNELS_MAX: usize = crate::protocols::tunnel::PER_LISTENER_MAX;
 
 /// Returns the display name of a service: `host:port` on a plain transport, and otherwise an
 /// `https://` URL.

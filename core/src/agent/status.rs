@@ -1,6 +1,6 @@
 //! The state and counters that an agent reports to its admin port.
 
-use crate::counters::{ByReason, Statuses};
+use crate::basics::counters::{ByReason, Statuses};
 
 /// A snapshot of one agent, or the sum for all agents of a process.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

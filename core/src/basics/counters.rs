@@ -1,6 +1,6 @@
 //! Counters by error reason and by status code, for the metrics of nodes and agents.
 
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use alloc::boxed::Box;
 
 /// One counter for each [`Reason`].

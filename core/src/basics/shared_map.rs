@@ -1,6 +1,6 @@
 //! A copy-on-write map for tables that the control plane changes and all workers read.
 
-use crate::seed::{fnv1a, splitmix64};
+use crate::basics::seed::{fnv1a, splitmix64};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 

@@ -1,7 +1,7 @@
 //! A map from stream IDs to per-stream state, for one tunnel.
 
-use crate::id::StreamId;
-use crate::varint::narrow;
+use crate::basics::id::StreamId;
+use crate::basics::varint::narrow;
 use alloc::vec::Vec;
 
 /// A map stored as a vector sorted by stream ID.
@@ -97,7 +97,7 @@ impl<T> Default for StreamMap<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seed::Seed;
+    use crate::basics::seed::Seed;
     use alloc::collections::BTreeMap;
 
     #[test]

@@ -1,7 +1,7 @@
 //! Rate limiting for log events, so that a peer that can trigger an event cannot flood the log.
 //! This module does not limit requests.
 
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use core::time::Duration;
 
 /// Limits how often one kind of event is logged, and counts the suppressed occurrences.

@@ -1,6 +1,6 @@
 //! Timer collections that expose many keyed timers to the driver as a single deadline.
 
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::{BTreeMap, BinaryHeap};
 use alloc::vec::Vec;
 use core::cmp::Reverse;

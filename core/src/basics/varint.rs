@@ -1,7 +1,7 @@
 //! QUIC variable-length integers (RFC 9000, section 16). Only the shortest encoding of a value is
 //! accepted.
 
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use bytes::BufMut;
 
 /// The exclusive upper bound on values that can be encoded.

@@ -1,16 +1,16 @@
 //! The agent, with the released settings and message type.
 
 use super::translate::wrap_host;
+use crate::access::endpoints::{EndpointRule, Users};
 use crate::agent::message::{self, Message};
 use crate::agent::options::{ListenerOptions, Options};
 use crate::agent::{HostHeader, Protocol, Proxy, Server, Service, SettingsError, machine};
-use crate::endpoints::{EndpointRule, Users};
-use crate::host::Wire;
-use crate::limits::Limits;
+use crate::basics::limits::Limits;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::interface::host::Wire;
+use crate::protocols::rpc::Identity;
 use crate::routing::EndpointId;
-use crate::rpc::Identity;
-use crate::seed::Seed;
-use crate::time::Instant;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,13 +1,13 @@
 //! The released message type of a node, and its conversion to and from [`Message`].
 
-use crate::auth::{Grant, Revocation, Token};
-use crate::endpoints::EndpointRules;
-use crate::host::{Address, Port};
-use crate::id::{AskId, Boot, ConnId, WorkerId};
-use crate::quotas::{Ruling, Usage};
-use crate::reason::Reason;
+use crate::access::auth::{Grant, Revocation, Token};
+use crate::access::endpoints::EndpointRules;
+use crate::access::quotas::{Ruling, Usage};
+use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
+use crate::basics::reason::Reason;
+use crate::interface::host::{Address, Port};
+use crate::protocols::rpc::Word;
 use crate::routing::{Change, EndpointId, Peers, Place, Routes};
-use crate::rpc::Word;
 use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
 use crate::server::status::{Inquiry, Part};

@@ -1,7 +1,7 @@
 //! CPU cache prefetch hints, which have no effect.
 
-use crate::host::{BATCH, Host};
-use crate::id::{ConnId, ConnMap};
+use crate::basics::id::{ConnId, ConnMap};
+use crate::interface::host::{BATCH, Host};
 
 /// Does nothing.
 #[deprecated(note = "prefetch hints have no effect")]

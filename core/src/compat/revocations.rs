@@ -1,12 +1,12 @@
 //! The released messages about revocations, which carry the whole list and are not acknowledged.
 
-use crate::auth::index::{Change, Index, Update};
-use crate::host::{Action, Input};
-use crate::id::WorkerId;
-use crate::machine::Machine as _;
+use crate::access::auth::index::{Change, Index, Update};
+use crate::basics::id::WorkerId;
+use crate::basics::machine::Machine as _;
+use crate::basics::time::Instant;
+use crate::interface::host::{Action, Input};
 use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
 use crate::server::node::Node;
-use crate::time::Instant;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 

@@ -4,13 +4,13 @@ use super::letter::Letter;
 use super::revocations::WholeList;
 use super::status::{self, Collector};
 use super::translate::wrap_host;
-use crate::gossip;
-use crate::id::WorkerId;
+use crate::basics::id::WorkerId;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::cluster::gossip;
 use crate::routing::Routes;
-use crate::seed::Seed;
 use crate::server::assembly::Assembly;
 use crate::server::{Counts, Membership, Settings, Tally, worker};
-use crate::time::Instant;
 use alloc::sync::Arc;
 
 /// The state machine of one worker thread: its connections, and the calls between them.

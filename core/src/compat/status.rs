@@ -5,10 +5,11 @@
 //! were added later, and the removal of revocations, have no letters at all.
 
 use super::letter::Letter;
-use crate::host::{Action, Address, Input};
-use crate::id::{AskId, WorkerId};
-use crate::machine::Machine;
-use crate::reason::Reason;
+use crate::basics::id::{AskId, WorkerId};
+use crate::basics::machine::Machine;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::interface::host::{Action, Address, Input};
 use crate::routing::TenantFilter;
 use crate::server::Settings;
 use crate::server::admin::{Caller, Operation, Request, Response};
@@ -18,7 +19,6 @@ use crate::server::node::Node;
 use crate::server::status::query::{StatusQuery, Tallies};
 use crate::server::status::{Inquiry, NodePart, Part, Report};
 use crate::server::worker::Worker;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;

@@ -1,6 +1,6 @@
 //! Translation of inputs and actions between two message types.
 
-use crate::host::{Action, Input};
+use crate::interface::host::{Action, Input};
 
 impl<L> Input<L> {
     /// Converts the message in this input, if it is one. Returns `None` if `convert` does.
@@ -51,8 +51,8 @@ impl<L> Action<L> {
 macro_rules! wrap_host {
     ($wrapper:ident, $letter:ty, $handle:expr, $tick:expr, $poll:expr) => {
         impl $crate::Machine for $wrapper {
-            type Input = $crate::host::Input<$letter>;
-            type Action = $crate::host::Action<$letter>;
+            type Input = $crate::interface::host::Input<$letter>;
+            type Action = $crate::interface::host::Action<$letter>;
 
             fn handle(&mut self, now: $crate::Instant, input: Self::Input) {
                 let handle: fn(&mut Self, $crate::Instant, Self::Input) = $handle;
@@ -74,30 +74,30 @@ macro_rules! wrap_host {
             }
         }
 
-        impl $crate::host::Host for $wrapper {
+        impl $crate::interface::host::Host for $wrapper {
             type Letter = $letter;
 
-            fn outbox(&self, conn: $crate::id::ConnId) -> Option<&$crate::Outbox> {
+            fn outbox(&self, conn: $crate::basics::id::ConnId) -> Option<&$crate::Outbox> {
                 self.0.outbox(conn)
             }
 
-            fn room(&self, conn: $crate::id::ConnId) -> usize {
+            fn room(&self, conn: $crate::basics::id::ConnId) -> usize {
                 self.0.room(conn)
             }
 
-            fn awaits_rest(&self, conn: $crate::id::ConnId) -> bool {
+            fn awaits_rest(&self, conn: $crate::basics::id::ConnId) -> bool {
                 self.0.awaits_rest(conn)
             }
 
-            fn min_rtt(&self, conn: $crate::id::ConnId) -> Option<core::time::Duration> {
+            fn min_rtt(&self, conn: $crate::basics::id::ConnId) -> Option<core::time::Duration> {
                 self.0.min_rtt(conn)
             }
 
-            fn is_contended(&self, conn: $crate::id::ConnId) -> bool {
+            fn is_contended(&self, conn: $crate::basics::id::ConnId) -> bool {
                 self.0.is_contended(conn)
             }
 
-            fn poll_event(&mut self) -> Option<$crate::event::Event> {
+            fn poll_event(&mut self) -> Option<$crate::interface::event::Event> {
                 self.0.poll_event()
             }
         }

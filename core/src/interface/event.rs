@@ -3,13 +3,13 @@
 //! Events complement [notes](crate::note::Note). The set of notes is fixed, while any release can
 //! add events and their fields.
 
-pub use crate::private_link::PrivateLink;
-pub use crate::protection::Restriction;
+pub use crate::access::private_link::PrivateLink;
+pub use crate::protocols::protection::Restriction;
 pub use crate::routing::availability::AgentState;
 pub use crate::routing::outliers::EjectionCause;
 
-use crate::fault::Fault;
-use crate::reason::Reason;
+use crate::basics::fault::Fault;
+use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
 use alloc::collections::VecDeque;
 use alloc::string::String;

@@ -9,17 +9,17 @@ mod notice;
 pub(crate) mod race;
 pub(crate) mod recipient;
 
-pub use crate::fault::Fault;
-pub use crate::port::Port;
-pub use crate::socket::{Event, Protocol};
+pub use crate::basics::fault::Fault;
+pub use crate::basics::port::Port;
+pub use crate::protocols::socket::{Event, Protocol};
 pub use app::{App, Held, Io, Raw};
 pub use notice::{ConnectionInfo, HandshakeFailure, Notice};
 
-use crate::id::{AskId, ConnId};
-use crate::machine::Machine;
-use crate::note::Note;
-use crate::outbox::Outbox;
-use crate::wall::Wall;
+use crate::basics::id::{AskId, ConnId};
+use crate::basics::machine::Machine;
+use crate::basics::outbox::Outbox;
+use crate::basics::wall::Wall;
+use crate::interface::note::Note;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -118,7 +118,7 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// Call this method after each turn of the event loop until it returns `None`. Polling events
     /// is optional and does not affect the host's behavior. A host that is never polled keeps only
     /// its latest few events.
-    fn poll_event(&mut self) -> Option<crate::event::Event> {
+    fn poll_event(&mut self) -> Option<crate::interface::event::Event> {
         None
     }
 
@@ -392,7 +392,7 @@ pub enum Address {
     /// The node's control plane, of which each process has one.
     Node,
     /// The worker with this ID.
-    Worker(crate::id::WorkerId),
+    Worker(crate::basics::id::WorkerId),
     /// The token verifier, which exists only if a port requires tokens.
     Verifier,
 }

@@ -1,12 +1,12 @@
 //! Structured events that state machines emit for logs and the terminal. The driver formats them as
 //! text or JSON.
 
-pub use crate::fault::{AuthSchemes, ProxyError, TlsError};
+pub use crate::basics::fault::{AuthSchemes, ProxyError, TlsError};
 
-use crate::fault::Fault;
-use crate::http1::Defect;
-use crate::port::Port;
-use crate::reason::Reason;
+use crate::basics::fault::Fault;
+use crate::basics::port::Port;
+use crate::basics::reason::Reason;
+use crate::protocols::http1::Defect;
 use crate::routing::Place;
 use alloc::string::String;
 use alloc::vec::Vec;

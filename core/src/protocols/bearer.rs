@@ -1,7 +1,7 @@
 //! Bearer tokens and other credentials in HTTP headers.
 
-use crate::head::Fields;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::Fields;
 use bytes::Bytes;
 use core::fmt;
 

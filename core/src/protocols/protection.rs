@@ -1,7 +1,7 @@
 //! What agents and nodes exchange about who can reach an endpoint (`spec/precedence.md`).
 
-use crate::head::Fields;
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::protocols::head::Fields;
 use alloc::vec::Vec;
 
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.

@@ -1,8 +1,8 @@
 //! The interface between a protocol and the socket of its connection.
 
-use crate::fault::Fault;
-use crate::machine::Machine;
-use crate::outbox::Outbox;
+use crate::basics::fault::Fault;
+use crate::basics::machine::Machine;
+use crate::basics::outbox::Outbox;
 use bytes::BytesMut;
 
 /// A state machine that implements a protocol on one connection, such as an HTTP/1 client.

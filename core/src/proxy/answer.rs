@@ -1,8 +1,8 @@
 //! Responses that a node or an agent generates itself.
 
-use crate::exposition::Written;
-use crate::head::{Fields, ResponseHead};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{Fields, ResponseHead};
+use crate::proxy::exposition::Written;
 use alloc::format;
 use bytes::BytesMut;
 use core::fmt::Display;

@@ -1,6 +1,6 @@
 //! What the admin ports of nodes and agents need to serve metrics and pages.
 
-use crate::head::{RequestHead, elements, thousandths};
+use crate::protocols::head::{RequestHead, elements, thousandths};
 use bytes::Bytes;
 
 /// Information about the running program.

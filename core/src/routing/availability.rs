@@ -116,7 +116,7 @@ const PREFIX: &str = "~up.";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::Boot;
+    use crate::basics::id::Boot;
 
     #[test]
     fn endpoint_ids_of_any_length_have_distinct_entries() {

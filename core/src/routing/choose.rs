@@ -2,9 +2,9 @@
 
 use super::peers::PeerHealth;
 use super::routes::{Place, Upstream};
-use crate::id::Boot;
-use crate::seed::{Dice, fnv1a};
-use crate::time::Instant;
+use crate::basics::id::Boot;
+use crate::basics::seed::{Dice, fnv1a};
+use crate::basics::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use core::time::Duration;
 
@@ -296,7 +296,7 @@ const AVOIDED_FOR: Duration = Duration::from_secs(1);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{ConnIds, Side, WorkerId};
+    use crate::basics::id::{ConnIds, Side, WorkerId};
     use alloc::vec::Vec;
 
     #[test]

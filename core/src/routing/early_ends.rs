@@ -8,7 +8,7 @@
 use super::endpoint::EndpointId;
 use super::outliers::Rank;
 use super::routes::{Place, Upstream};
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 

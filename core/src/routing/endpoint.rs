@@ -2,8 +2,8 @@
 
 use super::hosts::Hosts;
 use super::public_url::PublicUrl;
-use crate::head::{Fields, RequestHead, valid_authority};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{Fields, RequestHead, valid_authority};
 use alloc::sync::Arc;
 use blake2::{Blake2s256, Digest as _};
 use core::borrow::Borrow;

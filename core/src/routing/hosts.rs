@@ -1,7 +1,7 @@
 //! Custom domains: host names that an operator maps to endpoints (`spec/access.md`).
 
 use super::endpoint::{EndpointId, without_port};
-use crate::shared_map::SharedMap;
+use crate::basics::shared_map::SharedMap;
 use alloc::borrow::Cow;
 use alloc::collections::BTreeMap;
 use alloc::string::String;

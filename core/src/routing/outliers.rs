@@ -8,7 +8,7 @@
 
 use super::endpoint::EndpointId;
 use super::routes::{Place, Upstream};
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::{BTreeMap, VecDeque};
 use core::time::Duration;
 

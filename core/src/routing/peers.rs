@@ -1,6 +1,6 @@
 //! This node's view of the other nodes in the cluster.
 
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::net::SocketAddr;

@@ -2,7 +2,7 @@
 
 use super::hosts::NAME_MAX;
 use super::{EndpointId, Hosts};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

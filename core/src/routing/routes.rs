@@ -4,8 +4,8 @@
 use super::availability::Availability;
 use super::endpoint::EndpointId;
 use super::shortcuts::Shortcuts;
-use crate::id::{Boot, ConnId, WorkerId};
-use crate::seed::fnv1a;
+use crate::basics::id::{Boot, ConnId, WorkerId};
+use crate::basics::seed::fnv1a;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

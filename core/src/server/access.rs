@@ -1,10 +1,10 @@
 //! The access that a verified token grants to a connection, and when that access expires.
 
-use crate::auth::{Grant, RevokedName};
-use crate::history::Validity;
-use crate::reason::Reason;
+use crate::access::auth::{Grant, RevokedName};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::history::Validity;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;

@@ -14,22 +14,22 @@ use super::settings::Settings;
 use super::snapshot::Snapshot;
 use super::status;
 use super::tunnel::{CONSULT_PATH, LINK_PATH};
-use crate::auth::Token;
-use crate::head::{Fields, RequestHead, ResponseHead};
-use crate::history::Introduction;
-use crate::host::Port;
-use crate::http1::framing;
-use crate::http1::server::Request;
-use crate::id::Boot;
-use crate::limits::Limits;
-use crate::protection::{self, Protection};
-use crate::reason::Reason;
-use crate::rebinding;
-use crate::resume::handshake::Secret;
+use crate::access::auth::Token;
+use crate::access::rebinding;
+use crate::basics::id::Boot;
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::cluster::history::Introduction;
+use crate::interface::host::Port;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead};
+use crate::protocols::http1::framing;
+use crate::protocols::http1::server::Request;
+use crate::protocols::protection::{self, Protection};
+use crate::protocols::resume::handshake::Secret;
+use crate::protocols::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, call};
+use crate::protocols::tunnel::node;
+use crate::protocols::ws;
 use crate::routing::{EndpointId, HEADER};
-use crate::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, call};
-use crate::tunnel::node;
-use crate::ws;
 use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::IpAddr;
@@ -153,7 +153,7 @@ impl Admission {
             answer.fields.push(protection::REPORTS.as_bytes(), b"1");
         }
         if self.snapshot.login.is_some() {
-            crate::login::wire::announce(&mut answer.fields);
+            crate::access::login::wire::announce(&mut answer.fields);
         }
         let origin = AgentOrigin {
             address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
@@ -275,7 +275,7 @@ pub(super) fn relayed_call(head: &RequestHead) -> Result<EndpointId, Reason> {
         (Some(value), None) => EndpointId::parse(value)?,
         (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
         // This call omits the header, so that a node that cannot check tickets rejects it.
-        (None, _) if crate::resume::is_attempt(head) => {
+        (None, _) if crate::protocols::resume::is_attempt(head) => {
             EndpointId::parse(head.target())?.tcp_key().ok_or(Reason::InvalidEndpoint)?
         }
         (None, _) => return Err(Reason::MissingEndpoint),

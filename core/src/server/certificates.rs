@@ -1,6 +1,6 @@
 //! A node's certificates, as the status API and the metrics report them.
 
-use crate::acme::RenewalState;
+use crate::cluster::acme::RenewalState;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -10,25 +10,25 @@ use super::shortcuts::{self, splice::SpliceHalf};
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use super::tunnel::outbound::OutboundLink;
-use crate::answer::Reply;
-use crate::auth::{Revocation, RevokedName, Token};
-use crate::call::{Call, Outcome, Placement, Remainder};
-use crate::head::ResponseHead;
-use crate::history::Introduction;
-use crate::host::{self, Event, Interest, Port};
-use crate::http1::server::Request;
-use crate::id::{Boot, ConnId};
-use crate::note::{Note, Why};
-use crate::outbox::Outbox;
-use crate::protection::Protection;
-use crate::reason::Reason;
+use crate::access::auth::{Revocation, RevokedName, Token};
+use crate::basics::id::{Boot, ConnId};
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::basics::wall::Wall;
+use crate::cluster::history::Introduction;
+use crate::interface::host::{self, Event, Interest, Port};
+use crate::interface::note::{Note, Why};
+use crate::protocols::head::ResponseHead;
+use crate::protocols::http1::server::Request;
+use crate::protocols::protection::Protection;
+use crate::protocols::rpc::Word;
+use crate::protocols::tunnel::shortcut::ShortcutField;
+use crate::proxy::answer::Reply;
+use crate::proxy::call::{Call, Outcome, Placement, Remainder};
+use crate::proxy::traffic::Sample;
 use crate::routing::{AgentState, EndpointId, Place};
-use crate::rpc::Word;
 use crate::server::snapshot::Snapshot;
-use crate::time::Instant;
-use crate::traffic::Sample;
-use crate::tunnel::shortcut::ShortcutField;
-use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -259,7 +259,7 @@ pub(super) enum Action {
     /// link on purpose.
     LinkDown(Boot, Option<Why>),
     /// Log this event about a malformed request, unless there are too many.
-    Malformed(Box<crate::event::Event>),
+    Malformed(Box<crate::interface::event::Event>),
     /// Log this event.
     Note(Box<Note>),
     /// Send FIN once the outbox is empty.
@@ -304,7 +304,7 @@ pub(super) struct AgentOrigin {
     /// Whether the tunnel accepts only calls from the user of the agent's token.
     pub(super) private: bool,
     /// The digest of the listener's key, which the tickets of its TCP connections name.
-    pub(super) listener: Option<crate::resume::handshake::Digest>,
+    pub(super) listener: Option<crate::protocols::resume::handshake::Digest>,
     pub(super) protection: Protection,
     /// Whether the agent has requested access reports.
     pub(super) wants_reports: bool,

@@ -5,27 +5,27 @@ use super::admin::{Request, Response};
 use super::cluster_query::Job;
 use super::domains::{Answer, Lookup};
 use super::snapshot::Snapshot;
-use crate::auth::index::Update;
-use crate::auth::{Grant, Revocation, RevokedName, Token};
-use crate::endpoints::EndpointRules;
-use crate::endpoints::passwords::{PasswordCheck, PasswordResult};
-use crate::error_page::ErrorPage;
-use crate::gossip::Ring;
-use crate::head::RequestHead;
-use crate::history::Delivery;
-use crate::host::recipient::Recipient;
-use crate::host::{Action, Address, Port};
-use crate::id::{AskId, Boot, ConnId, WorkerId};
-use crate::login::Identity;
-use crate::management::Registry;
-use crate::protection::{AccessReport, Protection};
-use crate::quotas::{Ruling, Usage};
-use crate::reason::Reason;
-use crate::records::{Batch, Record};
+use crate::access::auth::index::Update;
+use crate::access::auth::{Grant, Revocation, RevokedName, Token};
+use crate::access::endpoints::EndpointRules;
+use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
+use crate::access::login::Identity;
+use crate::access::quotas::{Ruling, Usage};
+use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::gossip::Ring;
+use crate::cluster::history::Delivery;
+use crate::cluster::management::Registry;
+use crate::cluster::records::{Batch, Record};
+use crate::interface::host::recipient::Recipient;
+use crate::interface::host::{Action, Address, Port};
+use crate::protocols::head::RequestHead;
+use crate::protocols::protection::{AccessReport, Protection};
+use crate::protocols::rpc::Word;
+use crate::proxy::error_page::ErrorPage;
 use crate::routing::{AgentState, Change, Ejection, EndpointId, Peers, Place, Routes, Tried};
-use crate::rpc::Word;
 use crate::server::login;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
@@ -181,9 +181,9 @@ pub enum ToNode {
     /// Whether the records of the last [`ToDriver::Store`] are now durable.
     Stored(bool),
     /// An input for the history.
-    History(Box<crate::history::Input>),
+    History(Box<crate::cluster::history::Input>),
     /// The traffic that a worker has counted since its previous report.
-    Traffic(crate::traffic::Batch),
+    Traffic(crate::proxy::traffic::Batch),
     /// A quota usage report or request.
     Usage(Usage),
     /// A request to the admin API. The control plane responds with [`ToWorker::AdminResponse`].
@@ -207,7 +207,7 @@ pub enum ToNode {
 #[non_exhaustive]
 pub enum ToWorker {
     /// The driver has these facts about the connection that it reports next.
-    Accepting(ConnId, Box<crate::host::ConnectionInfo>),
+    Accepting(ConnId, Box<crate::interface::host::ConnectionInfo>),
     /// A caller's stream event, for a tunnel of this worker.
     CallerEvent {
         /// The tunnel's connection.
@@ -292,9 +292,9 @@ pub enum ToWorker {
     },
     /// Precedes the [`ToWorker::Verified`] for an agent's token that has a valid signature, but has
     /// expired or was revoked. Holds what the token would otherwise allow.
-    Lapsed(Token, crate::history::Cause, Arc<Grant>),
+    Lapsed(Token, crate::cluster::history::Cause, Arc<Grant>),
     /// From the driver: a TLS handshake has failed.
-    HandshakeFailed(Box<crate::host::HandshakeFailure>),
+    HandshakeFailed(Box<crate::interface::host::HandshakeFailure>),
     /// Keys or rules have changed, so all tokens in use must be verified again.
     VerifyAgain,
     /// Report the credentials that are in use.

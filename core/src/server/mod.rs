@@ -42,7 +42,7 @@ mod tunnel;
 pub(crate) mod worker;
 
 #[doc(hidden)]
-pub use crate::counters::{ByReason, Statuses};
+pub use crate::basics::counters::{ByReason, Statuses};
 pub use counts::Counts;
 #[doc(hidden)]
 pub use message::{CallId, PendingCall};

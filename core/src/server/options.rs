@@ -1,11 +1,11 @@
 //! Node settings that are not part of the stable API.
 
 use super::settings::Settings;
-use crate::error_page::ErrorPage;
-use crate::head::Fields;
-use crate::host::Port;
-use crate::management::token::InviteWriter;
-use crate::quotas::{Claim, Owner, Quota};
+use crate::access::quotas::{Claim, Owner, Quota};
+use crate::cluster::management::token::InviteWriter;
+use crate::interface::host::Port;
+use crate::protocols::head::Fields;
+use crate::proxy::error_page::ErrorPage;
 use crate::routing::{EndpointId, HEADER};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -82,7 +82,7 @@ impl Options {
     }
 
     pub(super) fn slow_request(&self) -> Duration {
-        self.slow_request.unwrap_or(crate::traffic::SLOW_DEFAULT)
+        self.slow_request.unwrap_or(crate::proxy::traffic::SLOW_DEFAULT)
     }
 
     /// Returns whether the `x-pico-endpoint` header selects the endpoint of a client request.

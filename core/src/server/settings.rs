@@ -1,14 +1,14 @@
 //! The configuration of a node.
 
 use super::status::{About, Write};
-use crate::endpoints::EndpointRules;
-use crate::head::{Fields, address};
-use crate::host::Port;
-use crate::id::Boot;
-use crate::limits::Limits;
-use crate::quotas::Quotas;
+use crate::access::endpoints::EndpointRules;
+use crate::access::quotas::Quotas;
+use crate::basics::id::Boot;
+use crate::basics::limits::Limits;
+use crate::interface::host::Port;
+use crate::protocols::head::{Fields, address};
+use crate::protocols::rpc;
 use crate::routing::PublicUrl;
-use crate::rpc;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,10 +1,10 @@
 //! The part of a node's configuration that can change at run time.
 
 use super::certificates::Row;
-use crate::challenges::HttpChallenges;
-use crate::endpoints::EndpointRules;
-use crate::error_page::ErrorPage;
-use crate::management::{Registry, owner};
+use crate::access::endpoints::EndpointRules;
+use crate::cluster::challenges::HttpChallenges;
+use crate::cluster::management::{Registry, owner};
+use crate::proxy::error_page::ErrorPage;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 

@@ -3,9 +3,9 @@
 //! Counting costs a few additions, and needs no lock, name lookup or clock read. A scrape copies
 //! the counters of each worker, and the worker that serves the scrape sums them.
 
-use crate::call::Outcome;
-use crate::counters::{ByReason, Statuses};
-use crate::host::Port;
+use crate::basics::counters::{ByReason, Statuses};
+use crate::interface::host::Port;
+use crate::proxy::call::Outcome;
 use core::time::Duration;
 
 /// The metrics counters of one worker since it started, or the sum for several workers.
@@ -362,7 +362,7 @@ const BOUNDS: [Duration; 17] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::reason::Reason;
+    use crate::basics::reason::Reason;
 
     #[test]
     fn histogram_bucket_bounds_are_inclusive() {

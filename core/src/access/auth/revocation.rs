@@ -4,8 +4,8 @@
 //! [`entry`](Revocation::entry) in a gossip directory.
 
 use super::Grant;
+use crate::basics::seed::fnv1a;
 use crate::routing::EndpointId;
-use crate::seed::fnv1a;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;

@@ -4,9 +4,9 @@
 //! [`EndpointRule`]: super::EndpointRule
 
 use super::{EndpointRules, PathPattern, managed, path_of, paths};
-use crate::head::{Fields, RequestHead};
-use crate::http1::rules::{self, is_override_header};
-use crate::login::AllowList;
+use crate::access::login::AllowList;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::http1::rules::{self, is_override_header};
 use crate::routing::EndpointId;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;

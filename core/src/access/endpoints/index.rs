@@ -1,6 +1,6 @@
 //! Indexes that find the rules for a name without visiting every rule.
 
-use crate::auth::EndpointPattern;
+use crate::access::auth::EndpointPattern;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 

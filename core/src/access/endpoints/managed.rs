@@ -2,7 +2,7 @@
 
 use super::EndpointRule;
 use super::authentication::Authentication;
-use crate::shared_map::SharedMap;
+use crate::basics::shared_map::SharedMap;
 use alloc::boxed::Box;
 
 /// A managed rule in the form that workers enforce.

@@ -4,10 +4,10 @@
 //! receive a [`PasswordResult`].
 
 use super::hashes::PasswordHash;
-use crate::auth::EndpointPattern;
-use crate::reason::Reason;
-use crate::time::Instant;
-use crate::timers::Agenda;
+use crate::access::auth::EndpointPattern;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::basics::timers::Agenda;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
@@ -24,7 +24,7 @@ impl Digest {
     pub(super) fn of(parts: &[&[u8]]) -> Self {
         let mut digest = Blake2s256::new();
         for part in parts {
-            digest.update(crate::varint::wide(part.len()).to_le_bytes());
+            digest.update(crate::basics::varint::wide(part.len()).to_le_bytes());
             digest.update(part);
         }
         Self(digest.finalize().into())
@@ -261,7 +261,7 @@ const REJECTED_MAX: usize = 1_024;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::endpoints::hashes::Scheme;
+    use crate::access::endpoints::hashes::Scheme;
     use alloc::string::ToString as _;
 
     fn login(rule: usize, password: usize) -> PasswordCheck {

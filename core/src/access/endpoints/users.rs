@@ -2,9 +2,9 @@
 
 use super::hashes::{InvalidUser, Password, PasswordHash};
 use super::passwords::{Digest, PasswordCheck};
-use crate::auth::EndpointPattern;
-use crate::bearer::credentials;
-use crate::head::Fields;
+use crate::access::auth::EndpointPattern;
+use crate::protocols::bearer::credentials;
+use crate::protocols::head::Fields;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

@@ -1,6 +1,6 @@
 //! The cookies of a login, which services can neither read nor set.
 
-use crate::head::{Fields, elements};
+use crate::protocols::head::{Fields, elements};
 use alloc::format;
 use alloc::vec::Vec;
 

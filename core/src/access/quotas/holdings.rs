@@ -1,7 +1,7 @@
 //! Accounting for quotas on concurrent resources: connections, tunnels and endpoints.
 
 use super::{Claim, Exceeded, Owner, Quota, Quotas};
-use crate::id::{ConnId, WorkerId};
+use crate::basics::id::{ConnId, WorkerId};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
@@ -126,8 +126,8 @@ fn per_token_claim(claim: &Claim) -> Option<Claim> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::RevokedName;
-    use crate::id::{ConnIds, Side};
+    use crate::access::auth::RevokedName;
+    use crate::basics::id::{ConnIds, Side};
 
     #[test]
     fn closed_tunnels_free_quota_and_rejected_tunnels_use_none() {

@@ -11,9 +11,9 @@ mod rates;
 pub(crate) use holdings::Holdings;
 pub(crate) use rates::Rates;
 
-use crate::auth::RevokedName;
-use crate::id::{ConnId, WorkerId};
-use crate::port::Port;
+use crate::access::auth::RevokedName;
+use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::port::Port;
 use crate::routing::EndpointId;
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};

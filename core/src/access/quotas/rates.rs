@@ -9,7 +9,7 @@
 //! workers when the total exceeds the limit.
 
 use super::Claim;
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -117,7 +117,7 @@ const BUCKETS_MAX: usize = 16_384;
 mod tests {
     use super::super::{Owner, Quota};
     use super::*;
-    use crate::seed::Seed;
+    use crate::basics::seed::Seed;
     use core::net::Ipv4Addr;
 
     fn claim(address: u32) -> Claim {

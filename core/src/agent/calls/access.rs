@@ -1,20 +1,20 @@
 //! Access rules that the agent enforces in addition to those of the node (`spec/access.md`).
 
 use super::link::{self, Presented};
-use crate::agent::gate::{Gate, Visitor};
-use crate::agent::listeners::Listener;
-use crate::answer;
-use crate::answer::Reply;
-use crate::endpoints::authentication::is_preflight;
-use crate::endpoints::passwords::PasswordCheck;
-use crate::endpoints::{
+use crate::access::endpoints::authentication::is_preflight;
+use crate::access::endpoints::passwords::PasswordCheck;
+use crate::access::endpoints::{
     Access, EndpointRule, Lookup, Refused, basic_challenge, basic_credentials, look_up,
 };
-use crate::head::{Fields, RequestHead, ResponseHead, address, text};
-use crate::http1::rules;
-use crate::login::{AllowList, Identity, cookie, wire};
-use crate::reason::Reason;
-use crate::wall::Wall;
+use crate::access::login::{AllowList, Identity, cookie, wire};
+use crate::agent::gate::{Gate, Visitor};
+use crate::agent::listeners::Listener;
+use crate::basics::reason::Reason;
+use crate::basics::wall::Wall;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead, address, text};
+use crate::protocols::http1::rules;
+use crate::proxy::answer;
+use crate::proxy::answer::Reply;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::BytesMut;
@@ -80,7 +80,7 @@ pub(super) fn check(
     rule: &EndpointRule,
     head: &mut RequestHead,
 ) -> Result<Option<Box<PasswordCheck>>, Refused> {
-    if rule.needs_http() && crate::tcp::call::is_request(head) {
+    if rule.needs_http() && crate::protocols::tcp::call::is_request(head) {
         return Err((Reason::Forbidden, None));
     }
     for client in clients(&head.fields) {
@@ -180,7 +180,7 @@ const AUTHORIZATION: &str = "authorization";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::auth::EndpointPattern;
+    use crate::access::auth::EndpointPattern;
     use http::Method;
 
     #[test]

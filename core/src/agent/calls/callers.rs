@@ -5,6 +5,10 @@ use super::{
     Call, CallId, Calls, DeferredEnd, Examiner, PrefixRewrite, Request, access, capture_start,
     heads, link,
 };
+use crate::access::endpoints::authentication::strip_preflight_response;
+use crate::access::endpoints::passwords::{PasswordCheck, Progress};
+use crate::access::endpoints::{Refused, basic_challenge};
+use crate::access::login::{cookie, wire};
 use crate::agent::backends::BackendKey;
 use crate::agent::capture::Direction;
 use crate::agent::gate::Visitor;
@@ -14,23 +18,19 @@ use crate::agent::listeners::{ListenerKey, Listeners};
 use crate::agent::message::Message;
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
-use crate::answer::Reply;
-use crate::call::{self, Record, Response};
-use crate::endpoints::authentication::strip_preflight_response;
-use crate::endpoints::passwords::{PasswordCheck, Progress};
-use crate::endpoints::{Refused, basic_challenge};
-use crate::head::{Fields, RequestHead, ResponseHead, text};
-use crate::host::recipient::Recipient;
-use crate::host::{Action, Fault};
-use crate::http1::{Cause, Defect, framing, rules};
-use crate::id::{ConnId, StreamId};
-use crate::login::{cookie, wire};
-use crate::note::Note;
-use crate::reason::Reason;
-use crate::resume::handshake::{Secret, Ticket};
-use crate::rpc::{self, Reset, Word};
-use crate::varint::{narrow, wide};
-use crate::{tcp, tunnel};
+use crate::basics::id::{ConnId, StreamId};
+use crate::basics::reason::Reason;
+use crate::basics::varint::{narrow, wide};
+use crate::interface::host::recipient::Recipient;
+use crate::interface::host::{Action, Fault};
+use crate::interface::note::Note;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead, text};
+use crate::protocols::http1::{Cause, Defect, framing, rules};
+use crate::protocols::resume::handshake::{Secret, Ticket};
+use crate::protocols::rpc::{self, Reset, Word};
+use crate::protocols::{tcp, tunnel};
+use crate::proxy::answer::Reply;
+use crate::proxy::call::{self, Record, Response};
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
 use alloc::vec::Vec;
@@ -82,7 +82,7 @@ impl<'a> Callers<'a> {
         let is_tcp = listener.tcp.is_some();
         let is_withdrawn = is_tcp && listener.withdrawn;
         let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
-        let resumes = is_tcp && crate::resume::is_attempt(&head);
+        let resumes = is_tcp && crate::protocols::resume::is_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
         let allowed = if listener.rule.is_some() || listener.gate.is_some() {
             access::admit(listener, &mut head, end, self.io.wall())
@@ -575,7 +575,7 @@ impl<'a> Callers<'a> {
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
         let reason = if abandoned { Reason::Canceled } else { reason };
         detach(self, call.route, reason);
-        let has_departed = call.is_resumable && reason == crate::resume::DEPARTED;
+        let has_departed = call.is_resumable && reason == crate::protocols::resume::DEPARTED;
         let reason = if has_departed { Reason::Canceled } else { reason };
         let has_left = reason == Reason::Canceled || reason == Reason::Closed && is_open;
         let failure = Some(reason).filter(|_| !(call.is_open_ended && has_left));

@@ -1,8 +1,8 @@
 //! Early responses to nodes that stop forwarding a request body when its response ends.
 
-use crate::limits::Limits;
-use crate::rpc::Word;
-use crate::time::Instant;
+use crate::basics::limits::Limits;
+use crate::basics::time::Instant;
+use crate::protocols::rpc::Word;
 
 /// The end of a response, deferred until the request body has arrived.
 ///

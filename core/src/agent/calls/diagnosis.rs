@@ -6,11 +6,11 @@
 use crate::agent::backends::Backend;
 use crate::agent::io::Io;
 use crate::agent::options::ForwardedHost;
-use crate::event::{Event, Mismatch};
-use crate::fault::{Fault, TlsError};
-use crate::head::{RequestHead, ResponseHead};
-use crate::host::Wire;
-use crate::http1::{Cause, Defect};
+use crate::basics::fault::{Fault, TlsError};
+use crate::interface::event::{Event, Mismatch};
+use crate::interface::host::Wire;
+use crate::protocols::head::{RequestHead, ResponseHead};
+use crate::protocols::http1::{Cause, Defect};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use memchr::memmem;

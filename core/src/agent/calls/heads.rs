@@ -3,9 +3,9 @@
 use super::host_rewrite::HostRewrite;
 use crate::agent::backends::Backend;
 use crate::agent::options::ForwardedHost;
-use crate::head::{Fields, RequestHead};
-use crate::host::Wire;
-use crate::http1::rules;
+use crate::interface::host::Wire;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::http1::rules;
 use alloc::boxed::Box;
 
 /// Prepares request headers for the service: strips hop-by-hop and Pico's internal headers, and

@@ -1,8 +1,8 @@
 //! Rewrites host names in request and response headers when the service receives a different `Host`
 //! than the client sent.
 
-use crate::head::{RequestHead, ResponseHead};
-use crate::http1::rules::is;
+use crate::protocols::head::{RequestHead, ResponseHead};
+use crate::protocols::http1::rules::is;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -166,7 +166,7 @@ const ORIGIN_MAX: usize = 5 + 255 + 6;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::head::Fields;
+    use crate::protocols::head::Fields;
     use http::{Method, StatusCode};
 
     const SHOP: &[u8] = b"shop.example.com:8001";
@@ -287,7 +287,7 @@ mod tests {
             let value: String = (0..5).map(word).collect();
             for name in ["Set-Cookie", "Link", "Refresh", "Location"] {
                 let value = answer(&rewrite, name, value.trim());
-                assert!(crate::head::valid_value(value.as_bytes()), "{name}: {value:?}");
+                assert!(crate::protocols::head::valid_value(value.as_bytes()), "{name}: {value:?}");
             }
         }
     }

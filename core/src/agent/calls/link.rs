@@ -1,13 +1,13 @@
 //! Checks requests against a listener's private link (`spec/private-links.md`).
 
 use super::access::Denial;
-use crate::answer;
-use crate::error_page::{ErrorPage, is_navigation};
-use crate::head::{Fields, RequestHead, text};
-use crate::http1::rules;
-use crate::private_link::PrivateLink;
-use crate::reason::Reason;
-use crate::wall::Wall;
+use crate::access::private_link::PrivateLink;
+use crate::basics::reason::Reason;
+use crate::basics::wall::Wall;
+use crate::protocols::head::{Fields, RequestHead, text};
+use crate::protocols::http1::rules;
+use crate::proxy::answer;
+use crate::proxy::error_page::{ErrorPage, is_navigation};
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::vec::Vec;

@@ -27,15 +27,15 @@ use super::listeners::{Listener, ListenerKey};
 use super::options::Options;
 use super::services::Route;
 use super::status::{Outcomes, Status};
-use crate::call::{BUSY_BYTES, Record, Response};
-use crate::endpoints::passwords::Passwords;
-use crate::head::{Fields, RequestHead};
-use crate::host::Fault;
-use crate::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
-use crate::reason::Reason;
-use crate::time::Instant;
-use crate::varint::wide;
-use crate::wall::Wall;
+use crate::access::endpoints::passwords::Passwords;
+use crate::basics::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::basics::varint::wide;
+use crate::basics::wall::Wall;
+use crate::interface::host::Fault;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::proxy::call::{BUSY_BYTES, Record, Response};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -285,7 +285,9 @@ impl Calls {
             return io.timers.forget(Timer::Replay(id));
         }
         match reason.filter(|_| call.response < Response::Ended) {
-            Some(crate::resume::MOVED) if call.is_resumable => self.outcomes.answered += 1,
+            Some(crate::protocols::resume::MOVED) if call.is_resumable => {
+                self.outcomes.answered += 1
+            }
             Some(reason) => self.outcomes.failed.add(reason, 1),
             None => self.outcomes.answered += 1,
         }

@@ -1,9 +1,9 @@
 //! Removes a route's prefix from a request, and adds it to the paths in the response headers.
 
 use super::host_rewrite::{bare, split_url};
-use crate::endpoints::prefix::PathPrefix;
-use crate::head::{RequestHead, ResponseHead};
-use crate::http1::rules::is;
+use crate::access::endpoints::prefix::PathPrefix;
+use crate::protocols::head::{RequestHead, ResponseHead};
+use crate::protocols::http1::rules::is;
 use alloc::vec::Vec;
 
 /// The mapping between the paths that the client uses and those of the service.

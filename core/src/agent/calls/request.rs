@@ -1,8 +1,8 @@
 //! The request of a call: what to pass to the service when, and whether a retry is safe.
 
-use crate::head::{Fields, RequestHead};
-use crate::http1::rules;
-use crate::rpc::Word;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::http1::rules;
+use crate::protocols::rpc::Word;
 use bytes::{Buf as _, BytesMut};
 use core::net::SocketAddr;
 

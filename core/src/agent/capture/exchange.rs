@@ -1,9 +1,9 @@
 //! The captured parts of a request and its response.
 
-use crate::head::{Fields, Line, RequestHead, ResponseHead};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::head::{Fields, Line, RequestHead, ResponseHead};
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::IpAddr;

@@ -1,12 +1,12 @@
 //! The I/O context that a forwarder's connections share.
 
 use super::{Message, Options, Report};
-use crate::host::{self, Action, Interest};
-use crate::id::{ConnId, ConnIds, ConnMap, Side};
-use crate::limits::Limits;
-use crate::outbox::Outbox;
-use crate::seed::{Dice, Seed};
-use crate::time::{Instant, Monotonic};
+use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::basics::limits::Limits;
+use crate::basics::outbox::Outbox;
+use crate::basics::seed::{Dice, Seed};
+use crate::basics::time::{Instant, Monotonic};
+use crate::interface::host::{self, Action, Interest};
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use core::net::SocketAddr;

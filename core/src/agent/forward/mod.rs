@@ -11,11 +11,11 @@ pub use machine::Forwarder;
 
 use crate::agent::message::Token;
 use crate::agent::{Proxy, Server};
-use crate::host::{Fault, Wire};
-use crate::reason::Reason;
-use crate::resume::Budget;
+use crate::basics::reason::Reason;
+use crate::interface::host::{Fault, Wire};
+use crate::protocols::resume::Budget;
+use crate::protocols::tunnel::Refusal;
 use crate::routing::EndpointId;
-use crate::tunnel::Refusal;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::net::SocketAddr;

@@ -1,9 +1,9 @@
 //! The exchange of a health check that completes its connection to a TCP service.
 
 use crate::agent::options::ProxyProtocol;
-use crate::host::Event;
-use crate::outbox::Outbox;
-use crate::proxy_protocol::{encode_local, encode_v1};
+use crate::basics::outbox::Outbox;
+use crate::interface::host::Event;
+use crate::protocols::proxy_protocol::{encode_local, encode_v1};
 use alloc::vec::Vec;
 use bytes::Buf as _;
 use core::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! The configuration of a health check.
 
-use crate::head::valid_target;
+use crate::protocols::head::valid_target;
 use alloc::string::String;
 use core::time::Duration;
 

@@ -6,8 +6,8 @@
 use super::options::{HealthCheck, HealthProbe};
 use super::{Context, Health, Phase, State};
 use crate::agent::listeners::ListenerKey;
-use crate::event::{Event, HealthFailure};
-use crate::host::Fault;
+use crate::interface::event::{Event, HealthFailure};
+use crate::interface::host::Fault;
 
 impl Health {
     /// Treats a listener's service as unhealthy until it accepts a connection. A configured check

@@ -7,8 +7,8 @@
 //! is therefore an adaptive timeout: one idle connection is evicted for each new connection that
 //! has waited longer than the service's recent response latency plus a margin.
 
-use crate::id::ConnId;
-use crate::time::Instant;
+use crate::basics::id::ConnId;
+use crate::basics::time::Instant;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 

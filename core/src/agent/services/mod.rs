@@ -5,7 +5,7 @@
 macro_rules! impl_connection {
     ($conn:ty, $field:ident: $machine:ty, $feed:ident) => {
         impl Connection for $conn {
-            fn feed(&mut self, now: Instant, event: crate::host::Event) {
+            fn feed(&mut self, now: Instant, event: crate::interface::host::Event) {
                 if let Some(machine) = &mut self.$field {
                     machine.$feed(now, event.into());
                 }
@@ -57,11 +57,11 @@ use super::io::{Change, Connection, Io};
 use super::listeners::ListenerKey;
 use super::names::{NameId, Resolved, Waiter};
 use super::options::Options;
-use crate::host::Fault;
-use crate::id::ConnId;
-use crate::limits::Limits;
-use crate::reason::Reason;
-use crate::rpc::{Reset, Word};
+use crate::basics::id::ConnId;
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::interface::host::Fault;
+use crate::protocols::rpc::{Reset, Word};
 use alloc::sync::Arc;
 use bytes::BytesMut;
 use core::time::Duration;

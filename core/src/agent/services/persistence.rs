@@ -5,7 +5,7 @@
 //! retried. Non-idempotent requests therefore reuse an idle connection only after the service has
 //! been seen to keep connections alive for long enough.
 
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use core::time::Duration;
 
 /// The observed keep-alive behavior of a service (RFC 9112, section 9.3).

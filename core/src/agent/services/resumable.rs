@@ -2,13 +2,13 @@
 
 use crate::agent::calls::{CallId, Callers};
 use crate::agent::listeners::ListenerKey;
-use crate::event::{ConnectionChange, Event};
-use crate::reason::Reason;
-use crate::resume::handshake::Grant;
-use crate::resume::{self, Action, Budget, End, Machine, Role};
-use crate::rpc::Word;
-use crate::tcp::{self, Stream};
-use crate::time::Instant;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::interface::event::{ConnectionChange, Event};
+use crate::protocols::resume::handshake::Grant;
+use crate::protocols::resume::{self, Action, Budget, End, Machine, Role};
+use crate::protocols::rpc::Word;
+use crate::protocols::tcp::{self, Stream};
 use bytes::BytesMut;
 use core::net::SocketAddr;
 

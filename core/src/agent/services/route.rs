@@ -6,9 +6,9 @@ use crate::agent::in_process::InProcess;
 use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::agent::names::{NameId, Resolved, Waiter};
-use crate::host::{Fault, Wire};
-use crate::http2;
-use crate::id::ConnId;
+use crate::basics::id::ConnId;
+use crate::interface::host::{Fault, Wire};
+use crate::protocols::http2;
 use core::net::SocketAddr;
 
 /// Where a call goes, and how far it has got.

@@ -1,13 +1,13 @@
 //! Combines a listener's own restrictions with the reports of its nodes (`spec/precedence.md`).
 
+use crate::access::private_link::PrivateLink;
 use crate::agent::gate::Gate;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey};
-use crate::event::ListenerAccess;
-use crate::id::{Boot, ConnId};
-use crate::private_link::PrivateLink;
-use crate::protection::{AccessReport, NODES_MAX, Protection, Restriction};
-use crate::time::Instant;
+use crate::basics::id::{Boot, ConnId};
+use crate::basics::time::Instant;
+use crate::interface::event::ListenerAccess;
+use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,8 +1,8 @@
 //! Exponential backoff with jitter for reconnecting to the server.
 
 use super::registration::Registration;
-use crate::limits::Limits;
-use crate::seed::Dice;
+use crate::basics::limits::Limits;
+use crate::basics::seed::Dice;
 use core::time::Duration;
 
 /// Whether a listener that needs to reconnect a tunnel still has an online tunnel, only a draining

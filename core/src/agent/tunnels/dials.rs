@@ -10,7 +10,7 @@
 //! occasional attempt, however many endpoints it has.
 
 use super::Slot;
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::{BTreeMap, VecDeque};
 use core::net::SocketAddr;
 use core::time::Duration;

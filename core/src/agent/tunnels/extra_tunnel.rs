@@ -8,10 +8,10 @@
 use super::registration::{Registration, Stage};
 use super::{Slot, Tunnels};
 use crate::agent::io::{Io, Timer};
-use crate::id::ConnId;
+use crate::basics::id::ConnId;
+use crate::basics::time::Instant;
+use crate::protocols::rpc;
 use crate::routing::BUSY;
-use crate::rpc;
-use crate::time::Instant;
 use core::time::Duration;
 
 impl Tunnels {

@@ -2,7 +2,7 @@
 
 use super::Tunnels;
 use crate::agent::io::Io;
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use core::time::Duration;
 
 /// Limits how often DNS changes move tunnels.

@@ -1,8 +1,8 @@
 //! The state of one of a listener's tunnel slots.
 
 use crate::agent::io::Io;
-use crate::id::ConnId;
-use crate::time::Instant;
+use crate::basics::id::ConnId;
+use crate::basics::time::Instant;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::SocketAddr;

@@ -1,8 +1,8 @@
 //! This node's backoff after failures that may be its own fault. Other nodes do not share the
 //! backoff, so they can take over.
 
-use crate::backoff::Backoff;
-use crate::time::Instant;
+use crate::basics::backoff::Backoff;
+use crate::basics::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::time::Duration;

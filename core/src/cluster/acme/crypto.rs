@@ -1,6 +1,6 @@
 //! The cryptography that the host supplies, because core has no randomness and no X.509 parser.
 
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
 use alloc::string::String;
 use alloc::vec::Vec;
 

@@ -21,7 +21,7 @@ pub(super) fn parse_rfc3339(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wall::Wall;
+    use crate::basics::wall::Wall;
     use alloc::string::ToString as _;
 
     #[test]

@@ -11,7 +11,7 @@ use super::order::Order;
 use super::schedule::{CHECK_INTERVAL_MAX, SKEW_MAX};
 use super::session::{Context, Session};
 use super::store::{Account, Key, OpenOrder};
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::String;

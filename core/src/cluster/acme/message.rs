@@ -2,7 +2,7 @@
 
 use super::http::{Request, Response};
 use super::options::{Method, Wanted};
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;

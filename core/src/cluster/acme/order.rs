@@ -10,7 +10,7 @@ use super::objects::{self, Problem, State, Url};
 use super::options::{Method, Wanted};
 use super::session::{Context, Progress, Session};
 use super::store::{Account, Key, OpenOrder};
-use crate::backoff::Backoff;
+use crate::basics::backoff::Backoff;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;

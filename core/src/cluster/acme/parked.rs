@@ -5,7 +5,7 @@ use super::local::Local;
 use super::options::{Method, Wanted};
 use super::store::Claim;
 use super::task::{Outcome, Task};
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::string::String;
 
 pub(super) struct Parked {

@@ -3,7 +3,7 @@
 
 use super::message::Challenge;
 use super::store::{Claim, Store};
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;

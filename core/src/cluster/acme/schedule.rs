@@ -8,7 +8,7 @@ use super::dates::{DAY, HOUR, MINUTE};
 use super::message::RenewalState;
 use super::options::Wanted;
 use super::store::{Attempts, Budget, Certificate, Store};
-use crate::seed::{fnv1a, splitmix64};
+use crate::basics::seed::{fnv1a, splitmix64};
 
 /// The largest tolerated difference between two clocks. Times that a node wrote while its clock
 /// was further ahead are ignored, because they could otherwise block all orders.

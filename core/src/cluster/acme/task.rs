@@ -13,7 +13,7 @@ use super::options::{Method, Wanted};
 use super::peers::CLAIM_LIFETIME;
 use super::schedule::CHECK_INTERVAL_MAX;
 use super::store::{Certificate, Change, Claim, Issued, Key, Renewal};
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;

@@ -1,6 +1,6 @@
 //! The objects of the management API (`spec/management.md`).
 
-use crate::management::{AccessMode, Scope, TenantLimits};
+use crate::cluster::management::{AccessMode, Scope, TenantLimits};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,7 +1,7 @@
 //! HTTP-01 challenges (RFC 8555, section 8.3).
 
-use crate::endpoints::unescaped;
-use crate::head::RequestHead;
+use crate::access::endpoints::unescaped;
+use crate::protocols::head::RequestHead;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -117,7 +117,7 @@ const DIRECTORY: &[u8] = b"acme-challenge";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::head::Fields;
+    use crate::protocols::head::Fields;
 
     const PATH: &str = "/.well-known/acme-challenge/token";
 

@@ -1,9 +1,9 @@
 //! The DNS server for DNS-01 challenges, over UDP and TCP.
 
 use super::dns::{Response, Zones, length};
-use crate::host::{Action, App, Event, Input, Io, Raw};
-use crate::id::ConnId;
-use crate::time::Instant;
+use crate::basics::id::ConnId;
+use crate::basics::time::Instant;
+use crate::interface::host::{Action, App, Event, Input, Io, Raw};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};

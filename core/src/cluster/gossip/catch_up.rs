@@ -9,8 +9,8 @@ use super::consult::SyncPurpose;
 use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine};
 use super::wire::{Message, Messages};
-use crate::id::Boot;
-use crate::time::Instant;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 

@@ -2,9 +2,9 @@
 
 use super::machine::Machine;
 use super::member::Member;
-use crate::id::Boot;
-use crate::time::Instant;
-use crate::wall::Wall;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
+use crate::basics::wall::Wall;
 use core::time::Duration;
 
 /// A member's wall-clock time, and when it arrived. The reading does not depend on this node's wall

@@ -6,7 +6,7 @@ use super::machine::{Key, Machine};
 use super::member::State;
 use super::spread::HEADS_PER_MESSAGE;
 use super::wire::{Head, Message, Scope, Standing};
-use crate::id::{AskId, Boot};
+use crate::basics::id::{AskId, Boot};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 

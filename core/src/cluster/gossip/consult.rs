@@ -4,8 +4,8 @@
 use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine, Missed};
 use super::wire::{self, Message};
-use crate::id::{AskId, Boot};
-use crate::time::Instant;
+use crate::basics::id::{AskId, Boot};
+use crate::basics::time::Instant;
 use bytes::Bytes;
 use core::net::SocketAddr;
 

@@ -3,9 +3,9 @@
 use super::directory::Op;
 use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, NodeId, State};
 use super::wire::{COUNTER_MAX, Malformed};
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::basics::varint::{self, Cursor};
 use crate::routing::EndpointId;
-use crate::varint::{self, Cursor};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

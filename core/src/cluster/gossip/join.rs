@@ -8,7 +8,7 @@ use super::member::{Member, State};
 use super::members::random_index;
 use super::probe::PingPurpose;
 use super::wire::Message;
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -43,7 +43,7 @@ struct DuplicateCheck {
 /// The progress of this node's leave announcement.
 #[derive(Debug)]
 struct Leaving {
-    until: crate::time::Instant,
+    until: crate::basics::time::Instant,
     /// The selected nodes that have not yet acknowledged the leave announcement.
     to: Vec<Boot>,
     /// The number of times that the leave announcement was sent.

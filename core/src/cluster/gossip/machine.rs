@@ -12,13 +12,13 @@ use super::seal::Seal;
 use super::settings::{Pace, Settings};
 use super::spread::Spread;
 use super::wire::{CLUSTER_MAX, VERSION};
-use crate::id::{AskId, Boot};
-use crate::note::Missing;
+use crate::basics::id::{AskId, Boot};
+use crate::basics::seed::{Dice, Seed};
+use crate::basics::throttle::Throttle;
+use crate::basics::time::{Instant, Monotonic};
+use crate::basics::timers::Agenda;
+use crate::interface::note::Missing;
 use crate::routing::EndpointId;
-use crate::seed::{Dice, Seed};
-use crate::throttle::Throttle;
-use crate::time::{Instant, Monotonic};
-use crate::timers::Agenda;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -238,7 +238,7 @@ pub struct Machine {
     pub(super) rng: Dice,
     pub(super) clock: Monotonic,
     /// The wall-clock time, which is only compared with that of other members.
-    pub(super) wall: Option<crate::wall::Wall>,
+    pub(super) wall: Option<crate::basics::wall::Wall>,
     pub(super) timers: Agenda<Key>,
     pub(super) actions: VecDeque<Action>,
     pub(super) counts: Counts,

@@ -1,7 +1,7 @@
 //! Member records, and the precedence between conflicting records.
 
 use super::Malformed;
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;

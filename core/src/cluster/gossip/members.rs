@@ -3,10 +3,10 @@
 use super::member::{Member, NodeId, State};
 use super::suspicion::Suspicion;
 use super::table::Table;
-use crate::id::Boot;
-use crate::seed::Dice;
-use crate::time::Instant;
-use crate::varint::{narrow, wide};
+use crate::basics::id::Boot;
+use crate::basics::seed::Dice;
+use crate::basics::time::Instant;
+use crate::basics::varint::{narrow, wide};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

@@ -7,7 +7,7 @@
 use super::directory::Op;
 use super::fields;
 use super::wire::Malformed;
-use crate::varint::Cursor;
+use crate::basics::varint::Cursor;
 use alloc::vec::Vec;
 use bytes::{BufMut as _, BytesMut};
 

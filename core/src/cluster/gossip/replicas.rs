@@ -8,9 +8,9 @@ use super::snapshots::Fetching;
 use super::table::Table;
 use super::view::Lag;
 use super::wire::Message;
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -326,8 +326,8 @@ const OPS_BYTES: usize = 1_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::gossip::{Member, NodeId, Pace, Ring, Settings};
-    use crate::seed::Seed;
+    use crate::basics::seed::Seed;
+    use crate::cluster::gossip::{Member, NodeId, Pace, Ring, Settings};
 
     #[test]
     fn replicated_endpoints_per_member_are_bounded() {

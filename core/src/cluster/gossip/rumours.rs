@@ -2,8 +2,8 @@
 
 use super::member::State;
 use super::wire::Message;
-use crate::id::Boot;
-use crate::time::Instant;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use bytes::BytesMut;

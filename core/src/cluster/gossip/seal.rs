@@ -5,8 +5,8 @@
 
 use super::fields::Put as _;
 use super::keys::Ring;
-use crate::id::Boot;
-use crate::seed::Seed;
+use crate::basics::id::Boot;
+use crate::basics::seed::Seed;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;

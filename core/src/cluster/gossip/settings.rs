@@ -2,7 +2,7 @@
 
 use super::keys::Ring;
 use super::member::NodeId;
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::net::SocketAddr;

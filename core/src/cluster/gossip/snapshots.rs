@@ -6,7 +6,7 @@ use super::directory::{Fetch, FetchLimits, Page, Step};
 use super::dispatch::PacketBuilder;
 use super::machine::Machine;
 use super::wire::Message;
-use crate::id::{AskId, Boot};
+use crate::basics::id::{AskId, Boot};
 use crate::routing::EndpointId;
 use alloc::vec::Vec;
 

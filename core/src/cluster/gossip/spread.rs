@@ -4,8 +4,8 @@ use super::directory::Op;
 use super::dispatch::PacketBuilder;
 use super::machine::{Key, Machine};
 use super::wire::{Head, Message, Scope};
-use crate::id::Boot;
-use crate::time::Instant;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
@@ -167,7 +167,7 @@ impl Machine {
         }
         let millis = usize::try_from(since.as_millis()).unwrap_or(0);
         let budget = self.settings.pace.push_bytes.saturating_mul(millis) / 1_000 / targets.len();
-        let mut left = budget.max(crate::host::DATAGRAM_MAX);
+        let mut left = budget.max(crate::interface::host::DATAGRAM_MAX);
         let mut messages = Vec::new();
         for (boot, after) in unpushed {
             for message in self.ops_after(boot, after, left) {

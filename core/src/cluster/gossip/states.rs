@@ -6,7 +6,7 @@ use super::member::{Member, State};
 use super::members::random_index;
 use super::suspicion::{CONFIRMATIONS, Suspicion};
 use super::wire::{COUNTER_MAX, Message, Standing};
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::boxed::Box;
 use core::time::Duration;
 

@@ -2,8 +2,8 @@
 //! confirm the suspicion.
 
 use super::scale::log10_milli;
-use crate::id::Boot;
-use crate::time::Instant;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
 use alloc::vec::Vec;
 use core::time::Duration;
 

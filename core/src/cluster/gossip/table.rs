@@ -1,7 +1,7 @@
 //! A map keyed by instance ID, tuned for thousands of entries. Each packet needs several lookups of
 //! its sender or recipient.
 
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::vec::Vec;
 
 /// A map from instance ID to `V`, sorted by instance ID.
@@ -120,7 +120,7 @@ fn interpolate(len: usize, number: u64) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::seed::Seed;
+    use crate::basics::seed::Seed;
     use alloc::collections::BTreeMap;
 
     /// Applies the same random operations to a `Table` and a `BTreeMap` and compares the results.

@@ -2,7 +2,7 @@
 
 use super::machine::Machine;
 use super::member::{Member, State};
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use core::time::Duration;
 
 /// This node's view of another member.

@@ -6,10 +6,10 @@ use super::fields::{
 };
 use super::member::{Member, State};
 use super::page;
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::basics::varint::{self, Cursor};
+use crate::basics::wall::Wall;
 use crate::routing::EndpointId;
-use crate::varint::{self, Cursor};
-use crate::wall::Wall;
 use alloc::vec::Vec;
 use bytes::{BufMut as _, BytesMut};
 use core::net::SocketAddr;
@@ -370,8 +370,8 @@ impl Message {
     }
 }
 
-impl From<crate::reason::Reason> for Malformed {
-    fn from(_: crate::reason::Reason) -> Self {
+impl From<crate::basics::reason::Reason> for Malformed {
+    fn from(_: crate::basics::reason::Reason) -> Self {
         Self
     }
 }

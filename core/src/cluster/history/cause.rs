@@ -1,8 +1,8 @@
 //! The reasons why an agent disconnected or could not connect.
 
-use crate::host::Fault;
-use crate::note::{TlsError, Why};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::interface::host::Fault;
+use crate::interface::note::{TlsError, Why};
 use serde::{Serialize, Serializer};
 
 macro_rules! causes {

@@ -1,9 +1,9 @@
 //! One entry in the history of an endpoint.
 
 use super::{Cause, Millis};
-use crate::id::Boot;
-use crate::rpc::Identity;
-use crate::seed::fnv1a;
+use crate::basics::id::Boot;
+use crate::basics::seed::fnv1a;
+use crate::protocols::rpc::Identity;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;

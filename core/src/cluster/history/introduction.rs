@@ -1,7 +1,7 @@
 //! What an agent adds to its opening handshake for the history (`spec/rpc.md`).
 
 use super::{Cause, millis};
-use crate::head::Fields;
+use crate::protocols::head::Fields;
 use alloc::format;
 use alloc::vec::Vec;
 use core::fmt::Write as _;

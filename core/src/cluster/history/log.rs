@@ -4,7 +4,7 @@ use super::entry::{Agent, Entry, Kind, TokenTimes};
 use super::nodes::Nodes;
 use super::notice::Notice;
 use super::{Cause, Millis, Outage, millis};
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

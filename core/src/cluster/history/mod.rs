@@ -1,7 +1,7 @@
 //! The history of agents' connections, and the webhook that reports outages (`spec/history.md`,
 //! `spec/webhook.md`).
 //!
-//! Each endpoint has one [replicated record](crate::records), whose value is a bounded set of
+//! Each endpoint has one [replicated record](crate::cluster::records), whose value is a bounded set of
 //! entries. Any node can add entries. The last writer of a record wins, so a node that receives a
 //! version without some of the entries that it knows writes the union of both.
 //!

@@ -3,7 +3,7 @@
 use super::codec::{Reader, Writer, optional_cause};
 use super::entry::Entry;
 use super::{Cause, Millis};
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;

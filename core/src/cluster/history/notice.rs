@@ -1,7 +1,7 @@
 //! The replicated state of an endpoint's latest webhook event (`spec/webhook.md`).
 
 use super::{Cause, Millis};
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::format;
 use alloc::string::String;
 

@@ -1,8 +1,8 @@
 //! What workers report to the history.
 
 use super::{Agent, Cause, Outage, Stranger};
+use crate::basics::time::Instant;
 use crate::routing::{AgentState, EndpointId, Place};
-use crate::time::Instant;
 use alloc::string::String;
 use core::time::Duration;
 

@@ -1,7 +1,7 @@
 //! A queue of endpoints, ordered by the time at which each is due.
 
+use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet};
 
 /// At most one deadline for each endpoint.

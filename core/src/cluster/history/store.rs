@@ -8,11 +8,11 @@ use super::nodes::Nodes;
 use super::schedule::Schedule;
 use super::summary::Summary;
 use super::{Millis, millis};
-use crate::records::Kind;
+use crate::basics::seed::{Dice, fnv1a, splitmix64};
+use crate::basics::time::Instant;
+use crate::basics::wall::Wall;
+use crate::cluster::records::Kind;
 use crate::routing::{EndpointId, TenantFilter};
-use crate::seed::{Dice, fnv1a, splitmix64};
-use crate::time::Instant;
-use crate::wall::Wall;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -349,7 +349,7 @@ pub(super) fn kind_of(endpoint: &EndpointId) -> Kind {
     if splitmix64(fnv1a(endpoint.as_str().as_bytes())) & 1 == 0 { even } else { odd }
 }
 
-/// Returns the [cost](crate::records::Record::cost) of a record whose value has `length` bytes.
+/// Returns the [cost](crate::cluster::records::Record::cost) of a record whose value has `length` bytes.
 fn cost(endpoint: &EndpointId, length: usize) -> usize {
     256 + endpoint.as_str().len() + length
 }

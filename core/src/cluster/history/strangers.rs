@@ -5,7 +5,7 @@
 use super::codec::{Reader, Writer};
 use super::entry::truncated;
 use super::{Cause, Millis};
-use crate::quotas::Owner;
+use crate::access::quotas::Owner;
 use crate::routing::EndpointId;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -5,7 +5,7 @@ use super::entry::{Agent, Entry, Kind, TokenTimes};
 use super::log::Log;
 use super::nodes::Nodes;
 use super::{Cause, Millis};
-use crate::id::Boot;
+use crate::basics::id::Boot;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;

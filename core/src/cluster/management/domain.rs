@@ -2,8 +2,8 @@
 //! (`spec/domains.md`).
 
 use super::{Entry, Object};
-use crate::records::{self, Kind, NEVER};
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
+use crate::cluster::records::{self, Kind, NEVER};
 use alloc::format;
 use alloc::string::String;
 use serde::{Deserialize, Serialize};

@@ -2,7 +2,7 @@
 
 use super::domain::{Claim, Reach, split_key};
 use super::{Domain, Entry, Registry, epoch, owner};
-use crate::records::{self, NEVER, Record};
+use crate::cluster::records::{self, NEVER, Record};
 use crate::routing::EndpointId;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

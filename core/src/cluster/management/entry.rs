@@ -4,7 +4,7 @@
 //! therefore has a version vector, and two concurrent versions merge into the access that both allow.
 
 use super::{Credential, Domain, Rule, Tenant};
-use crate::records::{self, Kind, Record};
+use crate::cluster::records::{self, Kind, Record};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::{Ordering, Reverse};

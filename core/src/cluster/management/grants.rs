@@ -3,10 +3,10 @@
 
 use super::token::{self, Claims, ISSUER};
 use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
-use crate::auth::index::{Index, earliest_issue};
-use crate::auth::{EndpointPattern, Grant, Revoked, RevokedName};
-use crate::port::Port;
-use crate::reason::Reason;
+use crate::access::auth::index::{Index, earliest_issue};
+use crate::access::auth::{EndpointPattern, Grant, Revoked, RevokedName};
+use crate::basics::port::Port;
+use crate::basics::reason::Reason;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::time::Duration;

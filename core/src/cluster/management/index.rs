@@ -3,8 +3,8 @@
 use super::{
     ActiveCredential, Credential, DomainIndex, Entry, Registry, Rule, Tenant, TenantState, owner,
 };
-use crate::auth::EndpointPattern;
-use crate::records::{self, Kind, Record};
+use crate::access::auth::EndpointPattern;
+use crate::cluster::records::{self, Kind, Record};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -16,7 +16,7 @@ mod rule;
 pub(crate) mod token;
 pub(crate) mod usage;
 
-pub use crate::endpoints::managed::ActiveRule;
+pub use crate::access::endpoints::managed::ActiveRule;
 pub use domain::Domain;
 pub(crate) use domain_index::DomainIndex;
 pub use entry::reconcile;

@@ -1,7 +1,7 @@
 //! Tenants and credentials, as they are stored (`spec/objects.md`).
 
 use super::Object;
-use crate::records::Kind;
+use crate::cluster::records::Kind;
 use crate::routing::EndpointId;
 use alloc::format;
 use alloc::string::String;

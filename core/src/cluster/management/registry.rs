@@ -1,10 +1,10 @@
 //! The managed objects that are in effect.
 
 use super::{ActiveRule, Scope, TenantLimits, owner};
-use crate::auth::EndpointPattern;
-use crate::endpoints::managed;
+use crate::access::auth::EndpointPattern;
+use crate::access::endpoints::managed;
+use crate::basics::shared_map::SharedMap;
 use crate::routing::EndpointId;
-use crate::shared_map::SharedMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 

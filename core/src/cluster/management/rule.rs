@@ -1,13 +1,13 @@
 //! An access rule as it is stored, and its conversion to the form that workers enforce.
 
 use super::Object;
-use crate::auth::EndpointPattern;
-use crate::endpoints::authentication::Authentication;
-use crate::endpoints::managed::ActiveRule;
-use crate::endpoints::users::add_stored_user;
-use crate::endpoints::{Access, EndpointRule, Users, values};
-use crate::login::AllowList;
-use crate::records::Kind;
+use crate::access::auth::EndpointPattern;
+use crate::access::endpoints::authentication::Authentication;
+use crate::access::endpoints::managed::ActiveRule;
+use crate::access::endpoints::users::add_stored_user;
+use crate::access::endpoints::{Access, EndpointRule, Users, values};
+use crate::access::login::AllowList;
+use crate::cluster::records::Kind;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::format;

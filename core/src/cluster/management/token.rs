@@ -4,8 +4,8 @@
 //! takes the place of the signature.
 
 use super::{Credential, Scope};
-use crate::auth::CREDENTIAL_ISSUER;
-use crate::seed::Dice;
+use crate::access::auth::CREDENTIAL_ISSUER;
+use crate::basics::seed::Dice;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use blake2::{Blake2s256, Digest as _};

@@ -5,9 +5,9 @@ use super::record::{Kind, Record, VERSION_END};
 use super::set::{Merged, Set};
 use super::storage::{Batch, Storage};
 use super::wire::{Page, Push, Request, Summary};
-use crate::id::Boot;
-use crate::time::{Instant, Monotonic};
-use crate::wall::Wall;
+use crate::basics::id::Boot;
+use crate::basics::time::{Instant, Monotonic};
+use crate::basics::wall::Wall;
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -441,7 +441,7 @@ impl crate::Machine for Machine {
     }
 
     fn poll(&mut self) -> Option<Action> {
-        let action = crate::machine::next_action(&mut self.actions, true);
+        let action = crate::basics::machine::next_action(&mut self.actions, true);
         let action = action.or_else(|| self.advertise());
         action.or_else(|| self.storage.as_mut()?.next(&self.set).map(Action::Store))
     }

@@ -1,9 +1,9 @@
 //! Decides when to pull changes, and from which peers.
 
 use super::wire::{Page, Request, Summary};
-use crate::backoff::Backoff;
-use crate::id::Boot;
-use crate::time::Instant;
+use crate::basics::backoff::Backoff;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -1,9 +1,9 @@
 //! A record, its encoding, and the order that decides between two versions.
 
-use crate::gossip::Malformed;
-use crate::seed::{fnv1a, splitmix64};
-use crate::varint::{self, Cursor};
-use crate::wall::Wall;
+use crate::basics::seed::{fnv1a, splitmix64};
+use crate::basics::varint::{self, Cursor};
+use crate::basics::wall::Wall;
+use crate::cluster::gossip::Malformed;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;

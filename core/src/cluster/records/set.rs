@@ -2,7 +2,7 @@
 
 use super::record::{Kind, Record};
 use super::wire::Summary;
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::ops::Bound;

@@ -2,8 +2,8 @@
 
 use super::record::Record;
 use super::set::Set;
-use crate::backoff::Backoff;
-use crate::time::Instant;
+use crate::basics::backoff::Backoff;
+use crate::basics::time::Instant;
 use alloc::vec::Vec;
 use core::time::Duration;
 

@@ -1,10 +1,10 @@
 //! The messages that replicate records (`spec/records.md`).
 
 use super::record::Record;
-use crate::gossip::Malformed;
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::basics::varint::{self, Cursor};
+use crate::cluster::gossip::Malformed;
 use crate::routing::EndpointId;
-use crate::varint::{self, Cursor};
 use alloc::format;
 use alloc::vec::Vec;
 use bytes::Bytes;

@@ -44,11 +44,11 @@
 //! ```
 
 use super::{Action, Event, Fault, Host, Input, Interest, Protocol, Wire, close};
-use crate::id::{ConnId, ConnIds, ConnMap, Side};
-use crate::machine::Machine;
-use crate::outbox::Outbox;
-use crate::time::{Instant, Monotonic};
-use crate::timers::{Agenda, Timers};
+use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::basics::machine::Machine;
+use crate::basics::outbox::Outbox;
+use crate::basics::time::{Instant, Monotonic};
+use crate::basics::timers::{Agenda, Timers};
 use alloc::collections::VecDeque;
 use bytes::Buf as _;
 use core::fmt;

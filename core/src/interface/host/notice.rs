@@ -1,10 +1,10 @@
 //! Inputs from a driver that only some hosts need.
 
 use super::Port;
-use crate::fault::TlsError;
-use crate::id::ConnId;
+use crate::basics::fault::TlsError;
+use crate::basics::id::ConnId;
+use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;
 use core::net::SocketAddr;

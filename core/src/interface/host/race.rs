@@ -1,7 +1,7 @@
 //! Parallel attempts to connect to a host's addresses (Happy Eyeballs, RFC 8305).
 
-use crate::host::Fault;
-use crate::id::ConnId;
+use crate::basics::id::ConnId;
+use crate::interface::host::Fault;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;

@@ -1,7 +1,7 @@
 //! The recipients of messages that have no variant in [`Address`].
 
 use super::Address;
-use crate::id::WorkerId;
+use crate::basics::id::WorkerId;
 
 /// A part of the driver that receives messages from state machines.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

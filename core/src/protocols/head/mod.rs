@@ -12,7 +12,7 @@ pub(crate) use fields::{Line, Span, same_name};
 pub(crate) use static_table::KnownName;
 pub(crate) use values::{address, quality, text, thousandths, unchecked_path};
 
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use core::net::Ipv6Addr;
 use http::{Method, StatusCode};
 

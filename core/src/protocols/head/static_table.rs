@@ -260,7 +260,7 @@ const NAMES: [(&str, &str); 119] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http1::rules;
+    use crate::protocols::http1::rules;
 
     #[test]
     fn known_header_names_match_in_any_case_and_have_codes_for_two_spellings() {

@@ -3,9 +3,9 @@
 use super::framing::Body;
 use super::head::{self, ParseError, Search, Syntax};
 use super::rules::{self, ConnectionOptions};
-use crate::head::Fields;
-use crate::limits::Limits;
-use crate::outbox::{COPY_MAX, Outbox, cut_off};
+use crate::basics::limits::Limits;
+use crate::basics::outbox::{COPY_MAX, Outbox, cut_off};
+use crate::protocols::head::Fields;
 use alloc::boxed::Box;
 use bytes::{Buf as _, BytesMut};
 

@@ -7,13 +7,13 @@
 use super::body::{Decoded, Decoder, Encoder, LengthMismatch};
 use super::framing::Body;
 use super::head::{HeadProgress, ParseError, Syntax};
-use crate::head::Fields;
-use crate::limits::Limits;
-use crate::machine::next_action;
-use crate::outbox::{COPY_MAX, Outbox, cut_off};
-use crate::reason::Reason;
-use crate::time::{Instant, Monotonic};
-use crate::timers::Timers;
+use crate::basics::limits::Limits;
+use crate::basics::machine::next_action;
+use crate::basics::outbox::{COPY_MAX, Outbox, cut_off};
+use crate::basics::reason::Reason;
+use crate::basics::time::{Instant, Monotonic};
+use crate::basics::timers::Timers;
+use crate::protocols::head::Fields;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
@@ -141,9 +141,9 @@ pub(super) trait CommonAction: PartialEq {
 /// the input for `Event::Truncated`.
 macro_rules! impl_protocol {
     ($side:ident, $truncated:ident) => {
-        impl From<$crate::socket::Event> for super::$side::Input {
-            fn from(event: $crate::socket::Event) -> Self {
-                use $crate::socket::Event;
+        impl From<$crate::protocols::socket::Event> for super::$side::Input {
+            fn from(event: $crate::protocols::socket::Event) -> Self {
+                use $crate::protocols::socket::Event;
                 match event {
                     Event::Received(bytes) => Self::Received(bytes),
                     Event::Eof => Self::Eof,
@@ -154,7 +154,7 @@ macro_rules! impl_protocol {
             }
         }
 
-        impl $crate::socket::Protocol for super::$side::Machine {
+        impl $crate::protocols::socket::Protocol for super::$side::Machine {
             fn finishes(action: &Self::Action) -> bool {
                 *action == Self::Action::Finish
             }

@@ -2,8 +2,10 @@
 //! 9.3). Rejects any message that two parsers could interpret differently.
 
 use super::rules;
-use crate::head::{Fields, RequestHead, ResponseHead, elements, valid_authority, valid_name};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{
+    Fields, RequestHead, ResponseHead, elements, valid_authority, valid_name,
+};
 use alloc::vec::Vec;
 use http::{Method, StatusCode, Version};
 

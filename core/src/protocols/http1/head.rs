@@ -1,11 +1,11 @@
 //! Parsing and serialization of HTTP/1 message heads (RFC 9112, sections 2 to 5).
 
 use super::framing::Body;
-use crate::head::{Fields, Line, RequestHead, ResponseHead, Span};
-use crate::limits::Limits;
-use crate::outbox::{COPY_MAX, Outbox};
-use crate::reason::Reason;
-use crate::varint::narrow;
+use crate::basics::limits::Limits;
+use crate::basics::outbox::{COPY_MAX, Outbox};
+use crate::basics::reason::Reason;
+use crate::basics::varint::narrow;
+use crate::protocols::head::{Fields, Line, RequestHead, ResponseHead, Span};
 use alloc::vec::Vec;
 use bytes::{Buf as _, BytesMut};
 use core::mem::MaybeUninit;

@@ -1,7 +1,7 @@
 //! Rules for which header and trailer fields an intermediary forwards (RFC 9110, section 7.6).
 
-pub(crate) use crate::head::same_name as is;
-use crate::head::{Fields, ResponseHead, elements, is_grpc, valid_name};
+pub(crate) use crate::protocols::head::same_name as is;
+use crate::protocols::head::{Fields, ResponseHead, elements, is_grpc, valid_name};
 use alloc::vec::Vec;
 use http::StatusCode;
 

@@ -1,10 +1,10 @@
 //! A common interface to the actions of the HTTP/2 client and server.
 
 use super::StreamId;
-use crate::head::Fields;
-use crate::http1::impl_protocol;
-use crate::outbox::COPY_MAX;
-use crate::reason::Reason;
+use crate::basics::outbox::COPY_MAX;
+use crate::basics::reason::Reason;
+use crate::protocols::head::Fields;
+use crate::protocols::http1::impl_protocol;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
 

@@ -3,7 +3,7 @@
 //! Each such frame is valid and cheap to send, but expensive to process (CVE-2019-9512 to
 //! CVE-2019-9518, CVE-2023-44487, CVE-2025-8671). A peer earns extra tokens through useful traffic.
 
-use crate::time::Instant;
+use crate::basics::time::Instant;
 
 /// A token bucket for one category of frames.
 #[derive(Clone, Copy, Debug)]

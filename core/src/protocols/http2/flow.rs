@@ -2,8 +2,8 @@
 
 use super::connection::WINDOW;
 use super::frame::{Code, MAX_31, PAYLOAD_MAX};
-use crate::head::Fields;
-use crate::outbox::{COPY_MAX, enqueue, split_front};
+use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
+use crate::protocols::head::Fields;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;

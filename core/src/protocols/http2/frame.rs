@@ -1,8 +1,8 @@
 //! Encoding and decoding of HTTP/2 frames (RFC 9113, sections 4 and 6).
 
 use super::StreamId;
-use crate::outbox::Outbox;
-use crate::reason::Reason;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
 
 /// The header that precedes every frame's payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -31,7 +31,7 @@ mod stream;
 mod tests;
 mod violation;
 
-pub(crate) use crate::head::is_grpc;
+pub(crate) use crate::protocols::head::is_grpc;
 pub(crate) use flow::Buffered;
 pub(crate) use silence::UNRESPONSIVE_TIMEOUT;
 pub(crate) use violation::Violation;

@@ -7,7 +7,7 @@
 
 use super::StreamId;
 use super::budget::TokenBucket;
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::VecDeque;
 
 /// The queue of unsent resets on one connection.

@@ -9,7 +9,7 @@ use super::frame::{
     PRIORITY,
 };
 use super::section::{SHORT_BODY, Section};
-use crate::outbox::{cut_off, unpin};
+use crate::basics::outbox::{cut_off, unpin};
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 

@@ -2,13 +2,13 @@
 //! section 8).
 
 use super::connection::Side;
-use crate::head::{
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{
     Fields, RequestHead, ResponseHead, Span, text, unchecked_path, valid_authority, valid_name,
     valid_phrase, valid_target,
 };
-use crate::http1::{escape, framing, rules};
-use crate::limits::Limits;
-use crate::reason::Reason;
+use crate::protocols::http1::{escape, framing, rules};
 use ParseError::Malformed;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -5,7 +5,7 @@ use super::StreamId;
 use super::flow::Outgoing;
 use super::frame::{self, END_HEADERS, END_STREAM, Head, Kind, PAYLOAD_MAX};
 use super::hpack::Encoder;
-use crate::outbox::Outbox;
+use crate::basics::outbox::Outbox;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use bytes::Buf as _;

@@ -2,8 +2,8 @@
 
 use super::frame::{self, Kind};
 use super::hpack;
-use crate::limits::Limits;
-use crate::outbox::Outbox;
+use crate::basics::limits::Limits;
+use crate::basics::outbox::Outbox;
 use alloc::vec::Vec;
 
 pub(super) const HEADER_TABLE_SIZE: u16 = 0x1;

@@ -7,8 +7,8 @@
 
 use super::connection::Connection;
 use super::stream::Stream;
-use crate::head::Fields;
-use crate::http1::framing;
+use crate::protocols::head::Fields;
+use crate::protocols::http1::framing;
 
 /// Returns the most body bytes to set aside for a request with these headers.
 ///

@@ -14,7 +14,7 @@ use super::connection::Connection;
 use super::ending::{Lifecycle, Timer};
 use super::frame::Code;
 use super::stream::Stream;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use alloc::vec::Vec;
 use core::time::Duration;
 

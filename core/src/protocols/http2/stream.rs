@@ -1,8 +1,8 @@
 //! The state of one HTTP/2 stream, which carries a request and its response.
 
 use super::flow::{Incoming, Outgoing};
-use crate::limits::Limits;
-use crate::time::Instant;
+use crate::basics::limits::Limits;
+use crate::basics::time::Instant;
 use core::time::Duration;
 
 /// The state of a stream, on either the client or the server side.

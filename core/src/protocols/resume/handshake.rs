@@ -1,8 +1,8 @@
 //! The values of the header that negotiates and resumes a connection.
 
-use crate::head::Fields;
-use crate::http1::rules::RESUME;
-use crate::seed::Dice;
+use crate::basics::seed::Dice;
+use crate::protocols::head::Fields;
+use crate::protocols::http1::rules::RESUME;
 use alloc::format;
 use alloc::string::String;
 use blake2::{Blake2s256, Digest as _};

@@ -1,7 +1,7 @@
 //! Decides when a resumable connection is suspended, and when it expires.
 
 use super::Role;
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use core::time::Duration;
 
 /// The timers of one end. Only the forwarder sends pings, because only it can open another call.

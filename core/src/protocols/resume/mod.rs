@@ -14,9 +14,9 @@ mod sender;
 pub use budget::Budget;
 pub use machine::{Action, End, Machine, Role};
 
-use crate::head::RequestHead;
-use crate::reason::Reason;
-use crate::tcp;
+use crate::basics::reason::Reason;
+use crate::protocols::head::RequestHead;
+use crate::protocols::tcp;
 use core::time::Duration;
 use handshake::Request;
 

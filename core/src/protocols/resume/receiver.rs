@@ -3,8 +3,8 @@
 use super::WINDOW_MIN_BYTES;
 use super::budget::Share;
 use super::record::{self, ACK, CREDIT};
-use crate::reason::Reason;
-use crate::time::Instant;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
 use bytes::BytesMut;
 use core::time::Duration;
 

@@ -1,6 +1,6 @@
 //! The records in which a call carries a resumable connection.
 
-use crate::varint::{narrow, wide};
+use crate::basics::varint::{narrow, wide};
 use bytes::{BufMut as _, BytesMut};
 
 pub(super) const DATA: u8 = 0;

@@ -3,9 +3,9 @@
 use super::WINDOW_MIN_BYTES;
 use super::budget::Share;
 use super::record::{self, DATA, FIN, HEADER_BYTES, RELEASE, RESET};
-use crate::outbox::Outbox;
-use crate::reason::Reason;
-use crate::varint::narrow;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::varint::narrow;
 use bytes::{Buf as _, BytesMut};
 
 /// Keeps the local socket's bytes until the peer has acknowledged them.

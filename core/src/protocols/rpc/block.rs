@@ -1,9 +1,9 @@
 //! Encoding of header blocks: request heads, response heads and trailers. Each block is
 //! self-contained, with no compression state shared between blocks.
 
-use crate::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
-use crate::reason::Reason;
-use crate::varint::{self, Cursor, put_text};
+use crate::basics::reason::Reason;
+use crate::basics::varint::{self, Cursor, put_text};
+use crate::protocols::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
 use alloc::vec::Vec;
 use http::{Method, StatusCode};
 

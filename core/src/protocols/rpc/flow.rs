@@ -3,9 +3,9 @@
 use super::frame::Kind;
 use super::machine::Machine;
 use super::stream::{Group, Stage};
-use crate::id::StreamId;
-use crate::limits::Limits;
-use crate::varint;
+use crate::basics::id::StreamId;
+use crate::basics::limits::Limits;
+use crate::basics::varint;
 use core::time::Duration;
 
 impl<T: Copy> Machine<T> {

@@ -1,9 +1,9 @@
 //! The frame format, and reassembly of frames that arrive in several reads.
 
-use crate::bearer::TOKEN_MAX;
-use crate::id::StreamId;
-use crate::reason::Reason;
-use crate::varint;
+use crate::basics::id::StreamId;
+use crate::basics::reason::Reason;
+use crate::basics::varint;
+use crate::protocols::bearer::TOKEN_MAX;
 use bytes::{Buf as _, BytesMut};
 
 /// The type of a frame.
@@ -178,7 +178,7 @@ impl Kind {
         match self {
             Self::Hello => (0, HELLO_MAX),
             Self::Urls => (0, URLS_MAX),
-            Self::Access => (2, 2 + 8 * crate::protection::NODES_MAX),
+            Self::Access => (2, 2 + 8 * crate::protocols::protection::NODES_MAX),
             Self::Token => (1, TOKEN_MAX),
             Self::Paused | Self::Health => (1, 1),
             Self::Shortcut => (9, 9),

@@ -2,10 +2,10 @@
 
 use super::frame::Kind;
 use super::machine::{ConnectionState, Machine};
-use crate::id::StreamId;
-use crate::reason::Reason;
-use crate::stream_map::StreamMap;
-use crate::time::Instant;
+use crate::basics::id::StreamId;
+use crate::basics::reason::Reason;
+use crate::basics::stream_map::StreamMap;
+use crate::basics::time::Instant;
 use alloc::vec::Vec;
 use core::time::Duration;
 

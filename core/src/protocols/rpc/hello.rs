@@ -2,9 +2,9 @@
 //! same in every protocol version.
 
 use super::Identity;
-use crate::limits::Limits;
-use crate::reason::Reason;
-use crate::varint::{self, Cursor};
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::basics::varint::{self, Cursor};
 use alloc::string::String;
 use bytes::BytesMut;
 

@@ -32,10 +32,10 @@ mod word;
 pub use machine::Machine;
 pub use word::{Reset, Word};
 
-use crate::bearer::Token;
-use crate::head::RequestHead;
-use crate::id::{Boot, StreamId};
-use crate::reason::Reason;
+use crate::basics::id::{Boot, StreamId};
+use crate::basics::reason::Reason;
+use crate::protocols::bearer::Token;
+use crate::protocols::head::RequestHead;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::BytesMut;

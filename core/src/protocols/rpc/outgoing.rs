@@ -4,10 +4,10 @@ use super::frame::Kind;
 use super::machine::Machine;
 use super::stream::{Stage, Tail};
 use super::{Action, Reset, Word, block};
-use crate::head::ResponseHead;
-use crate::id::StreamId;
-use crate::reason::Reason;
-use crate::varint;
+use crate::basics::id::StreamId;
+use crate::basics::reason::Reason;
+use crate::basics::varint;
+use crate::protocols::head::ResponseHead;
 use alloc::boxed::Box;
 
 impl<T: Copy> Machine<T> {

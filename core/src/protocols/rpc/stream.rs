@@ -2,11 +2,11 @@
 
 use super::Reset;
 use super::hello::CREDIT_MAX;
-use crate::head::Fields;
-use crate::outbox::Outbox;
-use crate::reason::Reason;
-use crate::time::Instant;
-use crate::varint;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::basics::varint;
+use crate::protocols::head::Fields;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use core::time::Duration;

@@ -1,7 +1,7 @@
 //! The order in which streams with queued data are served.
 
 use super::stream::Group;
-use crate::id::StreamId;
+use crate::basics::id::StreamId;
 use alloc::collections::VecDeque;
 
 /// A two-level round-robin queue: groups take turns, and so do the streams within each group. A

@@ -1,8 +1,8 @@
 //! The stream events of a call, which are the same within a worker, between workers and on the
 //! wire.
 
-use crate::head::{Fields, RequestHead, ResponseHead};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use bytes::BytesMut;
 
 /// A stream event: one step of a call, sent from one end to the other.

@@ -7,7 +7,7 @@ mod websocket;
 
 pub use stream::{Action, Stream};
 
-use crate::limits::Limits;
+use crate::basics::limits::Limits;
 use core::time::Duration;
 
 /// The path prefix at which a client opens a WebSocket to a TCP endpoint. The endpoint ID follows.

@@ -1,6 +1,6 @@
 //! The TLS negotiation of PostgreSQL, which precedes the `ClientHello` (`spec/passthrough.md`).
 
-use crate::time::Instant;
+use crate::basics::time::Instant;
 
 /// The first message of a connection, as far as [`parse`] recognizes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,14 +1,14 @@
 //! One socket of a forwarded TCP connection.
 
 use super::websocket::{Message, WebSocket};
-use crate::limits::Limits;
-use crate::machine::{Machine as _, next_action};
-use crate::outbox::{Outbox, split_front, unpin};
-use crate::reason::Reason;
-use crate::seed::Seed;
-use crate::socket::Event;
-use crate::time::Instant;
-use crate::ws;
+use crate::basics::limits::Limits;
+use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::outbox::{Outbox, split_front, unpin};
+use crate::basics::reason::Reason;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::protocols::socket::Event;
+use crate::protocols::ws;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;

@@ -1,9 +1,9 @@
 //! The messages that carry a TCP connection over a WebSocket.
 
-use crate::machine::Machine as _;
-use crate::reason::Reason;
-use crate::time::Instant;
-use crate::ws::{self, Kind};
+use crate::basics::machine::Machine as _;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::ws::{self, Kind};
 use bytes::BytesMut;
 use core::time::Duration;
 

@@ -1,16 +1,16 @@
 //! The client side of the opening handshake, which upgrades a connection to a tunnel.
 
 use super::Machine;
-use crate::fault::{Fault, ProxyError};
-use crate::head::{Fields, RequestHead, ResponseHead};
-use crate::http1::client;
-use crate::limits::Limits;
-use crate::machine::Machine as _;
-use crate::outbox::Outbox;
-use crate::reason::Reason;
-use crate::seed::{Dice, Seed};
-use crate::time::Instant;
-use crate::{rpc, tcp, ws};
+use crate::basics::fault::{Fault, ProxyError};
+use crate::basics::limits::Limits;
+use crate::basics::machine::Machine as _;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::seed::{Dice, Seed};
+use crate::basics::time::Instant;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead};
+use crate::protocols::http1::client;
+use crate::protocols::{rpc, tcp, ws};
 use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::BytesMut;

@@ -4,10 +4,10 @@
 //! timeout, a tunnel that carries such sessions is therefore *retired* instead of closed.
 
 use super::{Input, Machine};
-use crate::limits::Limits;
-use crate::machine::Machine as _;
-use crate::reason::Reason;
-use crate::time::Instant;
+use crate::basics::limits::Limits;
+use crate::basics::machine::Machine as _;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
 use core::time::Duration;
 
 /// Decides how long one side of a tunnel waits for a silent peer.

@@ -1,7 +1,7 @@
 //! The `x-pico-node` handshake header, which carries a node's instance ID.
 
-use crate::head::Fields;
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::protocols::head::Fields;
 use alloc::format;
 use alloc::string::String;
 

@@ -1,7 +1,7 @@
 //! Limits the body data queued in a tunnel's outbox according to the socket's throughput.
 
-use crate::time::Instant;
-use crate::varint;
+use crate::basics::time::Instant;
+use crate::basics::varint;
 use core::time::Duration;
 
 /// A throughput estimate that sizes the outbox. A short outbox limits head-of-line blocking, as the

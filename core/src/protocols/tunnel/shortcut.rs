@@ -2,8 +2,8 @@
 //! entry node (`spec/shortcuts.md`).
 
 use super::node::parse_boot;
-use crate::head::Fields;
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::protocols::head::Fields;
 use alloc::format;
 
 /// The `x-pico-shortcut` header. An agent sends it to request a shortcut (a direct tunnel to an

@@ -1,12 +1,12 @@
 //! The lifecycle of a tunnel on either side: opening handshake, open, and closed.
 
 use super::{ClientHandshake, Input, Machine};
-use crate::machine::Machine as _;
-use crate::outbox::Outbox;
-use crate::reason::Reason;
-use crate::rpc;
-use crate::socket::Event;
-use crate::time::Instant;
+use crate::basics::machine::Machine as _;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::rpc;
+use crate::protocols::socket::Event;
 use alloc::boxed::Box;
 use core::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Close frames and their status codes (RFC 6455, section 7).
 
 use super::codec;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use bytes::{BufMut as _, BytesMut};
 
 /// A parsed Close frame from the peer.

@@ -6,8 +6,8 @@
 extern crate std;
 
 use super::Kind;
-use crate::outbox::{COPY_MAX, Outbox};
-use crate::reason::Reason;
+use crate::basics::outbox::{COPY_MAX, Outbox};
+use crate::basics::reason::Reason;
 use alloc::string::String;
 use std::io::Cursor;
 use tungstenite::protocol::frame::FrameHeader;

@@ -4,9 +4,9 @@
 //! machines, which report the result in `http1::server::Request::upgrade`.
 
 use super::codec;
-use crate::head::{Fields, RequestHead, ResponseHead, elements};
-use crate::reason::Reason;
-use crate::seed::Dice;
+use crate::basics::reason::Reason;
+use crate::basics::seed::Dice;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead, elements};
 use alloc::string::String;
 use data_encoding::BASE64;
 use http::{Method, StatusCode};

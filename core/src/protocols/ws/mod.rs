@@ -11,8 +11,8 @@ mod utf8;
 
 pub use machine::Machine;
 
-use crate::outbox::Outbox;
-use crate::reason::Reason;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
 use bytes::BytesMut;
 
 /// The local side's role. A client masks the frames that it sends, and a server must not.

@@ -3,8 +3,8 @@
 use super::codec::{self, Control, HEADER_MAX, Header, Key, Opcode};
 use super::utf8::Utf8;
 use super::{Action, Kind};
-use crate::outbox::split_front;
-use crate::reason::Reason;
+use crate::basics::outbox::split_front;
+use crate::basics::reason::Reason;
 use bytes::{Buf as _, BytesMut};
 
 /// An event parsed from the peer's frames.

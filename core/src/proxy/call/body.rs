@@ -1,8 +1,8 @@
 //! Buffers a body between two connections, enforcing flow control and keeping a copy for retries.
 
-use crate::head::Fields;
-use crate::outbox::{COPY_MAX, enqueue, split_front};
-use crate::rpc::Word;
+use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
+use crate::protocols::head::Fields;
+use crate::protocols::rpc::Word;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
@@ -244,7 +244,7 @@ mod tests {
     fn passing_a_chunk_directly_is_equivalent_to_queueing_it() {
         for seed in 0..200 {
             let mut dice = crate::Seed::from_u64(seed).roll();
-            let mut few = || crate::varint::narrow(dice.below(4));
+            let mut few = || crate::basics::varint::narrow(dice.below(4));
             let [mut one, mut other] = [(); 2].map(|()| Body::new(false, (seed < 50).then_some(4)));
             for byte in 0..=5 {
                 let (credit, piece) = (few(), BytesMut::from(&[byte; 3][..few()]));

@@ -1,10 +1,10 @@
 //! Per-call data for the access log and metrics.
 
-use crate::head::{RequestHead, ResponseHead, text, unchecked_path};
-use crate::note;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::interface::note;
+use crate::protocols::head::{RequestHead, ResponseHead, text, unchecked_path};
 use crate::routing::Place;
-use crate::time::Instant;
 use alloc::string::String;
 use core::net::IpAddr;
 use core::time::Duration;
@@ -92,7 +92,9 @@ impl Record {
     #[inline]
     pub(super) fn failure(&self) -> Option<Reason> {
         let reason = self.reason?;
-        if self.is_resumable && reason == crate::resume::MOVED || self.is_closed_by(reason) {
+        if self.is_resumable && reason == crate::protocols::resume::MOVED
+            || self.is_closed_by(reason)
+        {
             return None;
         }
         let was_served =

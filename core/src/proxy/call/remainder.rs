@@ -1,8 +1,8 @@
 //! The rest of a request body whose client has already finished its exchange.
 
 use super::Body;
+use crate::protocols::rpc::Word;
 use crate::routing::Place;
-use crate::rpc::Word;
 
 /// Request data that still waits for the callee's credit after the client has sent all of its
 /// request and received all of the response.

@@ -1,13 +1,13 @@
 //! Forwards the callee's response to the caller.
 
 use super::{Action, Body, Call, Caller, Response, Stage, length, should_forward_interim};
-use crate::head::ResponseHead;
-use crate::http1::rules;
-use crate::reason::Reason;
-use crate::resume::handshake::Grant;
-use crate::rpc::Word;
-use crate::time::Instant;
-use crate::varint::wide;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::basics::varint::wide;
+use crate::protocols::head::ResponseHead;
+use crate::protocols::http1::rules;
+use crate::protocols::resume::handshake::Grant;
+use crate::protocols::rpc::Word;
 use alloc::collections::VecDeque;
 use bytes::BytesMut;
 use http::StatusCode;

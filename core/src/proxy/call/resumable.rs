@@ -2,13 +2,13 @@
 
 use super::retry::{Failed, reason_for_client};
 use super::{Action, Call, Caller, Stage};
-use crate::reason::Reason;
-use crate::resume::record::Summary;
-use crate::resume::{GONE, MOVED};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::basics::varint::wide;
+use crate::protocols::resume::record::Summary;
+use crate::protocols::resume::{GONE, MOVED};
+use crate::protocols::rpc::{Reset, Word};
 use crate::routing::{Failure, Tried};
-use crate::rpc::{Reset, Word};
-use crate::time::Instant;
-use crate::varint::wide;
 use alloc::collections::VecDeque;
 
 impl Call {

@@ -1,11 +1,11 @@
 //! Decides whether to retry a failed call, and otherwise which error to return to the client.
 
 use super::{Action, Call, Caller, Response, Stage};
-use crate::id::Boot;
-use crate::reason::Reason;
+use crate::basics::id::Boot;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::rpc::{Reset, Word};
 use crate::routing::{Failure, HEADER, Place, Tried};
-use crate::rpc::{Reset, Word};
-use crate::time::Instant;
 use alloc::collections::VecDeque;
 
 /// A failed attempt: the target and the reset that ended the call there.

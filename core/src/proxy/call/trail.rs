@@ -1,11 +1,11 @@
 //! What a client's call contributes to the traffic statistics (`spec/traffic.md`).
 
 use super::{Call, Response};
-use crate::id::Boot;
-use crate::reason::Reason;
+use crate::basics::id::Boot;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::proxy::traffic::{Attempt, Billing, Cause, Path, Sample, Trace};
 use crate::routing::{EndpointId, Place};
-use crate::time::Instant;
-use crate::traffic::{Attempt, Billing, Cause, Path, Sample, Trace};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -4,9 +4,9 @@ mod template;
 
 pub use template::{ErrorPage, InvalidTemplate, escape_html};
 
-use crate::answer::Reply;
-use crate::head::{Fields, ResponseHead, elements};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{Fields, ResponseHead, elements};
+use crate::proxy::answer::Reply;
 use alloc::format;
 use alloc::string::String;
 use bytes::BytesMut;

@@ -3,7 +3,7 @@
 use super::cause::SLOW_REMEDY;
 use super::series::Series;
 use super::{Cause, Counts, STEP_SECONDS, Sparse};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

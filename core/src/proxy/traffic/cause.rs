@@ -1,6 +1,6 @@
 //! Why a request did not succeed, and what an operator can do about it.
 
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use alloc::string::{String, ToString as _};
 
 /// Why a request did not succeed.

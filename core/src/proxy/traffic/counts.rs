@@ -1,8 +1,8 @@
 //! The counters of a set of requests.
 
 use super::{Cause, Sample};
-use crate::reason::Reason;
-use crate::varint::{self, Cursor, narrow, wide};
+use crate::basics::reason::Reason;
+use crate::basics::varint::{self, Cursor, narrow, wide};
 use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;

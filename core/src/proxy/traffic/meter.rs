@@ -1,9 +1,9 @@
 //! A worker's traffic counters since it last reported them.
 
 use super::{Counts, Sample, Totals, Trace};
+use crate::basics::seed::fnv1a;
+use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use crate::seed::fnv1a;
-use crate::time::Instant;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 

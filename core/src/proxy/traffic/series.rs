@@ -1,7 +1,7 @@
 //! A compact time series of counters.
 
 use super::{Counts, STEPS};
-use crate::varint::{self, Cursor, wide};
+use crate::basics::varint::{self, Cursor, wide};
 use alloc::vec::Vec;
 
 /// The counters of the recent steps that had any traffic.

@@ -1,12 +1,12 @@
 //! Traces of recent failed, rejected and slow requests.
 
 use super::{Cause, Diagnosis};
-use crate::auth::invite::contains_invite;
-use crate::auth::jwt::contains_jwt;
-use crate::id::Boot;
-use crate::reason::Reason;
+use crate::access::auth::invite::contains_invite;
+use crate::access::auth::jwt::contains_jwt;
+use crate::basics::id::Boot;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
 use crate::routing::{EndpointId, Place};
-use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::string::String;
 use alloc::vec::Vec;

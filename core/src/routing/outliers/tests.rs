@@ -1,7 +1,7 @@
 use super::*;
-use crate::id::Boot;
-use crate::seed::{Dice, Seed};
-use crate::varint::{narrow, wide};
+use crate::basics::id::Boot;
+use crate::basics::seed::{Dice, Seed};
+use crate::basics::varint::{narrow, wide};
 use alloc::vec::Vec;
 
 /// An endpoint whose calls go to a random target of the best rank.

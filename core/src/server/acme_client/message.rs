@@ -1,11 +1,11 @@
 //! The messages between the control plane and the ACME client.
 
-use crate::challenges::HttpChallenges;
-use crate::records::WriteError;
+use crate::basics::wall::Wall;
+use crate::cluster::challenges::HttpChallenges;
+use crate::cluster::records::WriteError;
 use crate::server::admin::RequestId;
 use crate::server::certificates::{AcmeReport, Row};
 use crate::server::snapshot::Snapshot;
-use crate::wall::Wall;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

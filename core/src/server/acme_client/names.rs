@@ -1,7 +1,7 @@
 //! Determines the names that need automatic certificates, and their challenges.
 
-use crate::acme::{Method, Wanted, certificate_name, is_private};
-use crate::endpoints::passthrough;
+use crate::access::endpoints::passthrough;
+use crate::cluster::acme::{Method, Wanted, certificate_name, is_private};
 use crate::server::snapshot::Snapshot;
 use alloc::collections::BTreeSet;
 use alloc::format;

@@ -1,15 +1,15 @@
 //! A worker's requests that wait for the control plane, and the rendering of their responses.
 
 use super::{Operation, Request, Response};
-use crate::answer::{self, Reply};
-use crate::id::{AskId, ConnId, WorkerId};
-use crate::limits::Limits;
-use crate::reason::Reason;
+use crate::basics::id::{AskId, ConnId, WorkerId};
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::proxy::answer::{self, Reply};
 use crate::server::cluster_query::Job;
 use crate::server::shares::Shares;
 use crate::server::status::details::{Details, Render};
 use crate::server::status::{Page, Query, Write};
-use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 

@@ -2,17 +2,17 @@
 //! merges the parts.
 
 use super::{Operation, Request, RequestId, Response};
-use crate::api::Absence;
-use crate::gossip::State;
-use crate::id::{Boot, WorkerId};
-use crate::machine::Machine;
-use crate::reason::Reason;
+use crate::basics::id::{Boot, WorkerId};
+use crate::basics::machine::Machine;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::api::Absence;
+use crate::cluster::gossip::State;
 use crate::server::cluster_query::response::Missing;
 use crate::server::cluster_query::{ClusterJob, Job, Refusal};
 use crate::server::node::revocations::Edit;
 use crate::server::settings::Settings;
 use crate::server::status::query::Tallies;
-use crate::time::Instant;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::string::String;
 use alloc::sync::Arc;

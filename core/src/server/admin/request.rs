@@ -1,15 +1,15 @@
 //! The requests that a worker passes to the control plane, and their responses.
 
-use crate::answer::Reply;
-use crate::auth::Grant;
-use crate::id::{AskId, WorkerId};
-use crate::reason::Reason;
+use crate::access::auth::Grant;
+use crate::basics::id::{AskId, WorkerId};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::proxy::answer::Reply;
 use crate::server::cluster_query::Job;
 use crate::server::management::Command;
 use crate::server::node::revocations::Edit;
 use crate::server::status::Report;
 use crate::server::status::details::Details;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::sync::Arc;

@@ -2,15 +2,16 @@
 
 use super::scopes::allows_tenants;
 use super::{Caller, Operation, Request};
-use crate::acme::certificate_name;
-use crate::answer::{self, Reply};
-use crate::auth::invite::contains_invite;
-use crate::auth::jwt::contains_jwt;
-use crate::auth::{Revocation, Revoked, RevokedName};
-use crate::exposition::negotiate_format;
-use crate::gossip::NodeId;
-use crate::head::{Fields, RequestHead};
-use crate::reason::Reason;
+use crate::access::auth::invite::contains_invite;
+use crate::access::auth::jwt::contains_jwt;
+use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::basics::reason::Reason;
+use crate::basics::wall::Wall;
+use crate::cluster::acme::certificate_name;
+use crate::cluster::gossip::NodeId;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::proxy::answer::{self, Reply};
+use crate::proxy::exposition::negotiate_format;
 use crate::routing::EndpointId;
 use crate::server::cluster_query::{
     ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
@@ -24,7 +25,6 @@ use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
 use crate::server::status::{Page, Paging, Query, tunnel_key};
 use crate::server::traffic;
-use crate::wall::Wall;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::format;

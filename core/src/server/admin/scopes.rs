@@ -1,9 +1,9 @@
 //! Who may use which route (`spec/scopes.md`).
 
 use super::{Caller, Operation};
-use crate::api::Identity;
-use crate::auth::Grant;
-use crate::auth::read_only::is_read_only;
+use crate::access::auth::Grant;
+use crate::access::auth::read_only::is_read_only;
+use crate::cluster::api::Identity;
 use alloc::sync::Arc;
 
 /// The methods and patterns of the routes that tenants may use. All others are denied.

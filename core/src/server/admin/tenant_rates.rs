@@ -1,7 +1,7 @@
 //! The rate limit of each tenant's requests to the API (`spec/scopes.md`).
 
 use super::Request;
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::time::Duration;

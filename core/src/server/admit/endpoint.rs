@@ -1,19 +1,19 @@
 //! Applies the endpoint rules to a client request (`spec/access.md`).
 
 use super::{Admission, TOKEN_FIELD};
-use crate::answer::{self, Reply};
-use crate::auth::{EndpointPattern, Token};
-use crate::challenges::Verdict;
-use crate::endpoints::passwords::PasswordCheck;
-use crate::endpoints::{
+use crate::access::auth::{EndpointPattern, Token};
+use crate::access::endpoints::passwords::PasswordCheck;
+use crate::access::endpoints::{
     Access, EndpointRule, Lookup, Refused, basic_challenge, basic_credentials, look_up, passthrough,
 };
-use crate::head::{Fields, RequestHead, valid_value};
-use crate::host::Port;
-use crate::login::wire;
-use crate::note::Note;
-use crate::quotas::Quota;
-use crate::reason::Reason;
+use crate::access::login::wire;
+use crate::access::quotas::Quota;
+use crate::basics::reason::Reason;
+use crate::cluster::challenges::Verdict;
+use crate::interface::host::Port;
+use crate::interface::note::Note;
+use crate::protocols::head::{Fields, RequestHead, valid_value};
+use crate::proxy::answer::{self, Reply};
 use crate::routing::{EndpointId, endpoint_by_header, endpoint_by_host};
 use alloc::boxed::Box;
 use alloc::format;

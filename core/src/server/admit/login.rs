@@ -1,8 +1,8 @@
 //! Reads what a client request contributes to a browser login (`spec/login.md`).
 
 use super::Admission;
-use crate::head::RequestHead;
-use crate::login::cookie;
+use crate::access::login::cookie;
+use crate::protocols::head::RequestHead;
 use crate::routing::{EndpointId, PublicUrl, host_name, host_of};
 use crate::server::check::LoginStep;
 use crate::server::login::flow::{

@@ -1,13 +1,13 @@
 //! Recognizes and validates the requests that open a connection to a TCP endpoint.
 
 use super::Admission;
-use crate::head::{Fields, RequestHead, ResponseHead, elements};
-use crate::http1::framing;
-use crate::http1::server::Request;
-use crate::reason::Reason;
-use crate::resume::handshake::{self, PATH_SUFFIX};
+use crate::basics::reason::Reason;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead, elements};
+use crate::protocols::http1::framing;
+use crate::protocols::http1::server::Request;
+use crate::protocols::resume::handshake::{self, PATH_SUFFIX};
+use crate::protocols::{tcp, ws};
 use crate::routing::{EndpointId, endpoint_by_authority};
-use crate::{tcp, ws};
 use alloc::boxed::Box;
 use http::Method;
 

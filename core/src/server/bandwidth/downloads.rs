@@ -4,10 +4,10 @@
 
 use super::scheduler::Scheduler;
 use super::{Context, Released};
-use crate::call::Body;
-use crate::head::Fields;
-use crate::reason::Reason;
-use crate::rpc::{Reset, Word};
+use crate::basics::reason::Reason;
+use crate::protocols::head::Fields;
+use crate::protocols::rpc::{Reset, Word};
+use crate::proxy::call::Body;
 use crate::server::message::CallId;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

@@ -10,9 +10,9 @@ mod scheduler;
 mod uploads;
 
 use super::message::CallId;
-use crate::management::Registry;
-use crate::rpc::Word;
-use crate::time::Instant;
+use crate::basics::time::Instant;
+use crate::cluster::management::Registry;
+use crate::protocols::rpc::Word;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -7,9 +7,9 @@
 //! delays the following turns.
 
 use super::Context;
+use crate::basics::time::Instant;
+use crate::basics::varint::{narrow, wide};
 use crate::server::message::CallId;
-use crate::time::Instant;
-use crate::varint::{narrow, wide};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -4,9 +4,9 @@
 
 use super::scheduler::{Scheduler, min_slice};
 use super::{Context, Released};
-use crate::rpc::Word;
+use crate::basics::varint::narrow;
+use crate::protocols::rpc::Word;
 use crate::server::message::CallId;
-use crate::varint::narrow;
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 use alloc::sync::Arc;

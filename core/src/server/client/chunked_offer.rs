@@ -3,10 +3,10 @@
 //! On a tunnel, only `Content-Length` can mark where the body ends and the new protocol begins. A
 //! chunked body is therefore buffered before the request is forwarded.
 
-use crate::http1::framing::{self, Body};
-use crate::http1::{rules, server::Request};
-use crate::limits::Limits;
-use crate::time::Instant;
+use crate::basics::limits::Limits;
+use crate::basics::time::Instant;
+use crate::protocols::http1::framing::{self, Body};
+use crate::protocols::http1::{rules, server::Request};
 use alloc::string::ToString as _;
 use bytes::BytesMut;
 

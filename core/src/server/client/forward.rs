@@ -1,8 +1,10 @@
 //! Header rewriting for the requests and responses that a node proxies.
 
-use crate::head::{Absolute, Fields, Line, RequestHead, ResponseHead, elements, valid_authority};
-use crate::http1::rules;
-use crate::seed::splitmix64;
+use crate::basics::seed::splitmix64;
+use crate::protocols::head::{
+    Absolute, Fields, Line, RequestHead, ResponseHead, elements, valid_authority,
+};
+use crate::protocols::http1::rules;
 use crate::server::settings::Settings;
 use alloc::format;
 use alloc::string::String;

@@ -1,10 +1,10 @@
 //! Hop limits: `Max-Forwards` (RFC 9110, section 7.6.2) and loop detection (RFC 8586).
 
 use super::forward::{CDN_LOOP_ID, version_of};
-use crate::answer::{self, Reply};
-use crate::head::{RequestHead, elements};
-use crate::http1::rules;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{RequestHead, elements};
+use crate::protocols::http1::rules;
+use crate::proxy::answer::{self, Reply};
 use alloc::format;
 use alloc::vec::Vec;
 use http::{Method, Version};
@@ -81,7 +81,7 @@ const HOPS_MAX: u32 = 999_999;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::head::Fields;
+    use crate::protocols::head::Fields;
     use alloc::string::String;
 
     /// Processes a request with these `Max-Forwards` values. Returns the forwarded values, or the

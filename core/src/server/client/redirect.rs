@@ -1,8 +1,8 @@
 //! Redirects from plain HTTP to HTTPS (`spec/tls.md`, "Redirects").
 
-use crate::answer::{self, Reply};
-use crate::head::RequestHead;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::RequestHead;
+use crate::proxy::answer::{self, Reply};
 use alloc::format;
 use alloc::string::String;
 use http::Method;

@@ -1,6 +1,6 @@
 //! The `Vary` header of responses whose endpoint was not selected by the URL (`spec/routing.md`).
 
-use crate::head::{Fields, RequestHead, ResponseHead, valid_name};
+use crate::protocols::head::{Fields, RequestHead, ResponseHead, valid_name};
 use crate::routing::HEADER;
 use crate::server::options::Options;
 use alloc::vec::Vec;

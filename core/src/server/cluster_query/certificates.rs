@@ -1,7 +1,7 @@
 //! `/status/certificates`: the certificates of all nodes, from files and from ACME.
 
 use super::{ClusterQuery, Context, Parameters, Refusal};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
 use crate::server::certificates::{Entry, Page, STATES};
 use crate::server::node::Node;
 use crate::server::status::NODES_NAMED;

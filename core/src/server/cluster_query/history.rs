@@ -1,12 +1,12 @@
-//! The queries for the [history](crate::history).
+//! The queries for the [history](crate::cluster::history).
 //!
 //! The history is replicated, so the other nodes contribute nothing. They are asked only so that
 //! the response names those whose latest entries may be missing.
 
 use super::{ClusterQuery, Context, Parameters, Refusal};
-use crate::history::Cause;
-use crate::history::view::{AgentFilter, OfflineFilter, View, Window};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::cluster::history::Cause;
+use crate::cluster::history::view::{AgentFilter, OfflineFilter, View, Window};
 use crate::routing::{AgentState, EndpointId};
 use crate::server::node::Node;
 use core::net::IpAddr;

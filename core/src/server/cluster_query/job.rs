@@ -2,9 +2,9 @@
 
 use super::response::{self, Json, Missing, NodePart};
 use super::{ClusterQuery, Context, PART_PREFIX, Parameters, Refusal, percent_decoded};
-use crate::api::Absence;
-use crate::id::Boot;
-use crate::reason::Reason;
+use crate::basics::id::Boot;
+use crate::basics::reason::Reason;
+use crate::cluster::api::Absence;
 use crate::server::admin::Operation;
 use crate::server::node::Node;
 use crate::server::status::query::StatusQuery;

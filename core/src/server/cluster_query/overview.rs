@@ -1,7 +1,7 @@
 //! `/status/cluster`: the health of each node, as that node reports it.
 
 use super::{ClusterQuery, Context, Parameters, Refusal};
-use crate::gossip::State;
+use crate::cluster::gossip::State;
 use crate::server::node::Node;
 use crate::server::status::{NodeRow, Paging};
 use crate::server::worker::Worker;
@@ -135,7 +135,7 @@ impl ClusterQuery for Overview {
             endpoints: member.endpoints,
         };
         Ok(Fields {
-            cluster: node.gossip().map(crate::gossip::Machine::cluster),
+            cluster: node.gossip().map(crate::cluster::gossip::Machine::cluster),
             endpoints: node.routes().len(),
             total,
             nodes: members.into_iter().take(self.limit).map(row).collect(),

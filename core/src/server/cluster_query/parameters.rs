@@ -1,11 +1,11 @@
 //! The parser for query strings.
 
 use super::Refusal;
-use crate::gossip::NodeId;
-use crate::management::tenant_name;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::basics::varint::{narrow, wide};
+use crate::cluster::gossip::NodeId;
+use crate::cluster::management::tenant_name;
 use crate::server::status::Paging;
-use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

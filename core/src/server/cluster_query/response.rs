@@ -1,8 +1,8 @@
 //! The JSON responses of cluster-wide queries, to operators and to other nodes.
 
 use super::{Context, PART_MAX_BYTES};
-use crate::api::{self, Absence, Envelope, MissingNode};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::cluster::api::{self, Absence, Envelope, MissingNode};
 use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use bytes::Bytes;

@@ -1,7 +1,7 @@
 //! Whether the cluster can serve HTTPS for a custom domain.
 
+use crate::basics::time::Instant;
 use crate::server::certificates::{AcmeReport, Row};
-use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

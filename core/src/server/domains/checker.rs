@@ -4,13 +4,13 @@ use super::certificates::Certificates;
 use super::schedule::{FIRST, OLDER, SETTLED, Schedule};
 use super::site::{Site, proof_name};
 use super::{Answer, Lookup};
-use crate::management::domain::{Claim, Reach, split_key};
-use crate::management::{Domain, DomainIndex, Entry, Index, owner};
-use crate::records::{self, Kind, NEVER};
+use crate::basics::seed::{Dice, Seed};
+use crate::basics::time::Instant;
+use crate::cluster::management::domain::{Claim, Reach, split_key};
+use crate::cluster::management::{Domain, DomainIndex, Entry, Index, owner};
+use crate::cluster::records::{self, Kind, NEVER};
 use crate::routing::EndpointId;
-use crate::seed::{Dice, Seed};
 use crate::server::assembly::Assembly;
-use crate::time::Instant;
 use core::time::Duration;
 
 /// A node's checks of the managed domains.

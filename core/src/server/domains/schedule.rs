@@ -1,6 +1,6 @@
 //! When each domain is checked, within limits on the rate and concurrency of lookups.
 
-use crate::time::Instant;
+use crate::basics::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;

@@ -1,7 +1,7 @@
 //! The cluster's own host names, against which the DNS records of a custom domain are checked.
 
 use super::Answer;
-use crate::management::owner;
+use crate::cluster::management::owner;
 use crate::routing::{EndpointId, PublicUrl};
 use crate::server::assembly::Assembly;
 use alloc::format;

@@ -3,14 +3,14 @@
 use super::Checker;
 use super::certificates::Coverage;
 use super::site::proof_name;
-use crate::api::management::{DnsRecord, Domain};
-use crate::endpoints::passthrough;
-use crate::management::domain::Reach;
+use crate::access::endpoints::passthrough;
+use crate::basics::time::Instant;
+use crate::cluster::api::management::{DnsRecord, Domain};
+use crate::cluster::management::domain::Reach;
 use crate::routing::EndpointId;
 use crate::server::admin::Request;
 use crate::server::certificates::Row;
 use crate::server::snapshot::Snapshot;
-use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
 

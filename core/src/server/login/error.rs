@@ -1,8 +1,8 @@
 //! Why a request gets neither access nor the next step of a login.
 
 use super::Failure;
-use crate::login::Identity;
-use crate::reason::Reason;
+use crate::access::login::Identity;
+use crate::basics::reason::Reason;
 use alloc::string::String;
 use thiserror::Error;
 

@@ -1,6 +1,6 @@
 //! Authenticated encryption of the values that travel through the browser.
 
-use crate::seed::Dice;
+use crate::basics::seed::Dice;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -73,7 +73,7 @@ impl fmt::Debug for Keys {
 pub(super) fn digest<'a, const N: usize>(parts: impl IntoIterator<Item = &'a [u8]>) -> [u8; N] {
     let mut hasher = Blake2s256::new();
     for part in parts {
-        hasher.update(crate::varint::wide(part.len()).to_be_bytes());
+        hasher.update(crate::basics::varint::wide(part.len()).to_be_bytes());
         hasher.update(part);
     }
     let hash: [u8; 32] = hasher.finalize().into();

@@ -1,8 +1,8 @@
 //! The exchange of an authorization code for an identity, which the driver performs.
 
-use crate::host::Action;
-use crate::id::WorkerId;
-use crate::login::Identity;
+use crate::access::login::Identity;
+use crate::basics::id::WorkerId;
+use crate::interface::host::Action;
 use crate::server::message::{Message, ToWorker};
 use alloc::boxed::Box;
 use alloc::string::String;

@@ -1,9 +1,9 @@
 //! The host names on which users can log in.
 
-use crate::error_page::is_navigation;
-use crate::head::RequestHead;
+use crate::basics::varint::{self, Cursor};
+use crate::protocols::head::RequestHead;
+use crate::proxy::error_page::is_navigation;
 use crate::routing::{EndpointId, Hosts, PublicUrl, host_name, host_of};
-use crate::varint::{self, Cursor};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

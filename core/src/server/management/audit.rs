@@ -1,9 +1,9 @@
 //! The audit log: who changed what (`spec/management.md`).
 
 use super::{Error, Output, Transaction};
-use crate::api::management::Change;
-use crate::records::{self, Kind, Record};
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
+use crate::cluster::api::management::Change;
+use crate::cluster::records::{self, Kind, Record};
 use alloc::format;
 use alloc::vec::Vec;
 

@@ -1,9 +1,9 @@
 //! Exports and imports a cluster's records, page by page (`spec/backups.md`).
 
 use super::{Body, Error, Output, Transaction};
-use crate::api::management::{BackupPage, Change, Restored};
-use crate::records::{Kind, Record};
-use crate::seed::fnv1a;
+use crate::basics::seed::fnv1a;
+use crate::cluster::api::management::{BackupPage, Change, Restored};
+use crate::cluster::records::{Kind, Record};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

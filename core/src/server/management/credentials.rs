@@ -2,13 +2,15 @@
 
 use super::transaction::common;
 use super::{Body, Error, Output, Transaction, last_use, tenants};
-use crate::api::management as api;
-use crate::auth::EndpointPattern;
-use crate::host::Port;
-use crate::management::grants::credential_key;
-use crate::management::{Credential, Entry, Object as _, Scope, credential_prefix, owner, token};
-use crate::records::{Kind, NEVER};
-use crate::seed::{fnv1a, splitmix64};
+use crate::access::auth::EndpointPattern;
+use crate::basics::seed::{fnv1a, splitmix64};
+use crate::cluster::api::management as api;
+use crate::cluster::management::grants::credential_key;
+use crate::cluster::management::{
+    Credential, Entry, Object as _, Scope, credential_prefix, owner, token,
+};
+use crate::cluster::records::{Kind, NEVER};
+use crate::interface::host::Port;
 use crate::server::admin::Caller;
 use alloc::format;
 use alloc::string::String;

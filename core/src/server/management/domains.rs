@@ -5,14 +5,14 @@
 
 use super::transaction::common;
 use super::{Error, Output, Transaction};
-use crate::acme::certificate_name;
-use crate::api::management as api;
-use crate::management::domain::{Claim, Reach, claim_key, split_key};
-use crate::management::{Domain, Entry, owner};
-use crate::records::{Kind, NEVER};
+use crate::basics::wall::Wall;
+use crate::cluster::acme::certificate_name;
+use crate::cluster::api::management as api;
+use crate::cluster::management::domain::{Claim, Reach, claim_key, split_key};
+use crate::cluster::management::{Domain, Entry, owner};
+use crate::cluster::records::{Kind, NEVER};
 use crate::routing::EndpointId;
 use crate::server::domains::Standing;
-use crate::wall::Wall;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -3,12 +3,12 @@
 //! Rewriting a time for every open tunnel would flood the cluster. A record instead names a node
 //! that holds such a tunnel, and counts as current for as long as that node is alive.
 
-use crate::id::Boot;
-use crate::management::Registry;
-use crate::records::{self, Kind};
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
+use crate::basics::wall::Wall;
+use crate::cluster::management::Registry;
+use crate::cluster::records::{self, Kind};
 use crate::routing::Peers;
-use crate::time::Instant;
-use crate::wall::Wall;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;

@@ -21,7 +21,7 @@ pub(super) use last_use::LastUse;
 pub(super) use machine::{Action, Management, Surroundings};
 pub(super) use peers::read_entry;
 
-use crate::head::RequestHead;
+use crate::protocols::head::RequestHead;
 use alloc::string::String;
 use alloc::vec::Vec;
 use body::Body;

@@ -1,7 +1,7 @@
 //! The results of the management API's handlers.
 
-use crate::answer::{self, Reply};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::proxy::answer::{self, Reply};
 use crate::server::admin::Response;
 use crate::server::cluster_query::Refusal;
 use alloc::boxed::Box;

@@ -1,7 +1,7 @@
 //! Which other nodes enforce managed objects, according to gossip (`spec/objects.md`).
 
-use crate::gossip::{self, directory::Op};
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::cluster::gossip::{self, directory::Op};
 use crate::routing;
 use alloc::collections::BTreeMap;
 

@@ -2,12 +2,12 @@
 
 use super::transaction::common;
 use super::{Body, Error, Output, Transaction};
-use crate::api::management as api;
-use crate::auth::EndpointPattern;
-use crate::endpoints::users::stored_password;
-use crate::host::Port;
-use crate::management::{AccessMode, Entry, Rule, owned_rules, owner};
-use crate::records::{Kind, NEVER, Record};
+use crate::access::auth::EndpointPattern;
+use crate::access::endpoints::users::stored_password;
+use crate::cluster::api::management as api;
+use crate::cluster::management::{AccessMode, Entry, Rule, owned_rules, owner};
+use crate::cluster::records::{Kind, NEVER, Record};
+use crate::interface::host::Port;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

@@ -2,13 +2,13 @@
 
 use super::transaction::common;
 use super::{Error, Output, Transaction, last_use};
-use crate::api::management as api;
-use crate::management::{
+use crate::basics::wall::Wall;
+use crate::cluster::api::management as api;
+use crate::cluster::management::{
     Credential, Entry, Object, Rule, Tenant, TenantLimits, credential_prefix, owned_rules,
     tenant_name,
 };
-use crate::records::{Kind, Record};
-use crate::wall::Wall;
+use crate::cluster::records::{Kind, Record};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -2,16 +2,16 @@
 
 use super::peers::Peers;
 use super::{Body, Command, Error, Output, Surroundings};
-use crate::api::management::{Change, Common};
-use crate::host::Port;
-use crate::management::{Entry, Index, Object, Registry, epoch, grants, owner};
-use crate::reason::Reason;
-use crate::records::{self, Kind, NEVER, Record};
-use crate::seed::{Dice, fnv1a};
+use crate::basics::reason::Reason;
+use crate::basics::seed::{Dice, fnv1a};
+use crate::basics::wall::Wall;
+use crate::cluster::api::management::{Change, Common};
+use crate::cluster::management::{Entry, Index, Object, Registry, epoch, grants, owner};
+use crate::cluster::records::{self, Kind, NEVER, Record};
+use crate::interface::host::Port;
 use crate::server::admin::{Caller, Request};
 use crate::server::cluster_query::Parameters;
 use crate::server::domains::Checker;
-use crate::wall::Wall;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
@@ -163,7 +163,8 @@ impl<'a> Transaction<'a> {
     pub(super) fn listing(&self) -> Result<Listing, Error> {
         let mut parameters = Parameters::read(&self.command.query)?;
         let (after, limit) = (parameters.take("after").unwrap_or_default(), parameters.limit()?);
-        let tenant = parameters.convert("tenant", |it| crate::management::tenant_name(it).ok())?;
+        let tenant =
+            parameters.convert("tenant", |it| crate::cluster::management::tenant_name(it).ok())?;
         parameters.finish()?;
         tenant.iter().try_for_each(|name| self.require_owner(name))?;
         Ok(Listing { after, limit, tenant: tenant.or_else(|| self.tenant().map(String::from)) })

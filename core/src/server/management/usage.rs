@@ -1,17 +1,17 @@
 //! `GET /usage` (`spec/usage.md`).
 
 use super::{Error, Output, Transaction};
-use crate::answer;
-use crate::api::management::Usage;
-use crate::head::quality;
-use crate::management::{tenant_name, usage};
-use crate::reason::Reason;
-use crate::records::{Kind, Record};
+use crate::basics::reason::Reason;
+use crate::basics::varint::{narrow, wide};
+use crate::basics::wall::Wall;
+use crate::cluster::api::management::Usage;
+use crate::cluster::management::{tenant_name, usage};
+use crate::cluster::records::{Kind, Record};
+use crate::protocols::head::quality;
+use crate::proxy::answer;
+use crate::proxy::traffic::Totals;
 use crate::server::cluster_query::Parameters;
 use crate::server::status::Paging;
-use crate::traffic::Totals;
-use crate::varint::{narrow, wide};
-use crate::wall::Wall;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

@@ -2,9 +2,9 @@
 
 use super::Node;
 use super::cluster::Cluster;
-use crate::host::Action;
-use crate::reason::Reason;
-use crate::records::{self, Kind};
+use crate::basics::reason::Reason;
+use crate::cluster::records::{self, Kind};
+use crate::interface::host::Action;
 use crate::routing::PeerHealth;
 use crate::server::acme_client::{CertificateUpdate, ToAcme};
 use crate::server::admin::{RequestId, Response};

@@ -4,9 +4,9 @@
 use super::peer_request::Purpose;
 use super::revocations::Edit;
 use super::{Node, revocations};
-use crate::gossip;
-use crate::machine::Machine as _;
-use crate::reason::Reason;
+use crate::basics::machine::Machine as _;
+use crate::basics::reason::Reason;
+use crate::cluster::gossip;
 use crate::server::admin::queries::{Action, Input};
 use crate::server::admin::{Operation, Request, RequestId, Response};
 use crate::server::cluster_query::{Context, Job};

@@ -1,12 +1,12 @@
 //! Rebalancing: decides whether this node holds more than its share of the cluster's upstreams, and
 //! how many of them should move.
 
-use crate::gossip::directory::weight_of;
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::basics::seed::Dice;
+use crate::basics::time::Instant;
+use crate::cluster::gossip::directory::weight_of;
 use crate::routing::{Change, Place, Routes, Upstream};
-use crate::seed::Dice;
 use crate::server::settings::Rebalance;
-use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -1,9 +1,9 @@
 //! Compares the wall clocks of the cluster's nodes (`spec/clocks.md`).
 
-use crate::auth::{Revocation, Revoked};
-use crate::event::{Event, Events};
-use crate::gossip;
-use crate::time::Instant;
+use crate::access::auth::{Revocation, Revoked};
+use crate::basics::time::Instant;
+use crate::cluster::gossip;
+use crate::interface::event::{Event, Events};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

@@ -6,11 +6,11 @@
 
 use super::balance::local;
 use super::move_pacer::MovePacer;
-use crate::event::{Event, Events, StrandedCause};
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
+use crate::interface::event::{Event, Events, StrandedCause};
 use crate::routing::{EndpointId, PeerHealth, Peers, Place, Routes, Upstream};
 use crate::server::settings::Settings;
-use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;

@@ -4,12 +4,12 @@
 //! the workers' ejections to operators.
 
 use super::Node;
-use crate::event::Event;
-use crate::gossip;
+use crate::basics::time::Instant;
+use crate::cluster::gossip;
+use crate::interface::event::Event;
 use crate::routing::{AgentState, AvailabilityKey, Ejection, EndpointId, Place, Upstream};
 use crate::server::status::details::HealthDetails;
 use crate::server::status::{NodePart, Query};
-use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

@@ -1,14 +1,14 @@
-//! Connects the [history](crate::history) to the node's records, routes and membership.
+//! Connects the [history](crate::cluster::history) to the node's records, routes and membership.
 
 use super::Node;
-use crate::gossip::{Member, State};
-use crate::history::{Action, History, Input, PeerState};
-use crate::machine::Machine as _;
-use crate::records::Kind;
+use crate::basics::machine::Machine as _;
+use crate::basics::time::Instant;
+use crate::basics::wall::Wall;
+use crate::cluster::gossip::{Member, State};
+use crate::cluster::history::{Action, History, Input, PeerState};
+use crate::cluster::records::Kind;
 use crate::routing::EndpointId;
 use crate::server::message::ToDriver;
-use crate::time::Instant;
-use crate::wall::Wall;
 
 impl Node {
     /// Returns the node's history, if it keeps one.

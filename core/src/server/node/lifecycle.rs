@@ -1,7 +1,7 @@
 //! The stages of a control plane, from joining its cluster to the end of its shutdown.
 
-use crate::id::WorkerId;
-use crate::time::Instant;
+use crate::basics::id::WorkerId;
+use crate::basics::time::Instant;
 use alloc::vec::Vec;
 
 #[derive(Debug)]

@@ -2,14 +2,14 @@
 
 use super::peer_request::Purpose;
 use super::{Lifecycle, Node};
-use crate::api::management::Change;
-use crate::reason::Reason;
-use crate::records::{Input, Push};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::api::management::Change;
+use crate::cluster::records::{Input, Push};
 use crate::routing::Peers;
 use crate::server::admin::{Request, Response};
 use crate::server::management::{Action, Command, Management, Surroundings};
 use crate::server::message::ToWorker;
-use crate::time::Instant;
 use alloc::string::String;
 use alloc::sync::Arc;
 use bytes::Bytes;

@@ -39,21 +39,21 @@ use super::message::{Message, ToDriver, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
 use super::snapshot::Snapshot;
-use crate::event::{self, Events};
-use crate::gossip;
-use crate::history::{History, Input as HistoryInput};
-use crate::host::{Action, Host, Input};
-use crate::id::{ConnId, WorkerId};
-use crate::machine::Machine;
-use crate::management::usage::Ledger;
-use crate::note::Note;
-use crate::outbox::Outbox;
-use crate::quotas::{Quota, Ruling, Usage};
-use crate::records;
+use crate::access::quotas::{Quota, Ruling, Usage};
+use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::machine::Machine;
+use crate::basics::outbox::Outbox;
+use crate::basics::seed::Seed;
+use crate::basics::time::{Instant, Monotonic};
+use crate::basics::varint::narrow;
+use crate::cluster::gossip;
+use crate::cluster::history::{History, Input as HistoryInput};
+use crate::cluster::management::usage::Ledger;
+use crate::cluster::records;
+use crate::interface::event::{self, Events};
+use crate::interface::host::{Action, Host, Input};
+use crate::interface::note::Note;
 use crate::routing::{Place, Routes};
-use crate::seed::Seed;
-use crate::time::{Instant, Monotonic};
-use crate::varint::narrow;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
@@ -98,7 +98,7 @@ pub struct Node {
     suspected: BTreeSet<Place>,
     precedence: Precedence,
     health: Health,
-    traffic: crate::traffic::Store,
+    traffic: crate::proxy::traffic::Store,
     ledger: Ledger,
     handover: usage::Handover,
     /// The latency from which a request is slow.
@@ -129,7 +129,7 @@ impl Node {
         let (workers, settings) = (assembly.workers, Arc::clone(&assembly.settings));
         let gossip = assembly.membership.as_ref().map(|membership| &membership.gossip);
         let mut records = records::Options::new(gossip.map_or(settings.boot, |it| it.boot));
-        records.reconcile = crate::management::reconcile;
+        records.reconcile = crate::cluster::management::reconcile;
         if let Some(gossip) = gossip {
             records.share_secrets = !gossip.keys.is_empty();
         }
@@ -155,7 +155,7 @@ impl Node {
             suspected: BTreeSet::new(),
             precedence: Precedence::default(),
             health: Health::default(),
-            traffic: crate::traffic::Store::default(),
+            traffic: crate::proxy::traffic::Store::default(),
             ledger: Ledger::new(seed.fork_at("usage", settings.boot.0).roll().word()),
             handover: usage::Handover::default(),
             slow_request: assembly.options.slow_request(),

@@ -4,8 +4,8 @@
 //! and no agent gets through. The pacer is a sliding window that grows with each answer, like TCP's
 //! slow start, and settles where a move takes about [`TARGET_DELAY`].
 
+use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::collections::{BTreeSet, VecDeque};
 use core::time::Duration;
 

@@ -4,8 +4,8 @@
 //! for each address that they skipped earlier, which after a rolling restart applies to all of them.
 
 use super::balance::MOVE_TIMEOUT;
+use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 

@@ -1,18 +1,18 @@
 //! HTTP requests to another node's gossip port (`spec/gossip.md`, `spec/admin.md`).
 
-use crate::gossip::CONSULT_MAX;
-use crate::head::{Fields, RequestHead};
-use crate::host::{Fault, Interest};
-use crate::http1::client;
-use crate::id::{AskId, Boot};
-use crate::limits::Limits;
-use crate::machine::Machine as _;
-use crate::note::Missing;
-use crate::outbox::Outbox;
-use crate::reason::Reason;
+use crate::basics::id::{AskId, Boot};
+use crate::basics::limits::Limits;
+use crate::basics::machine::Machine as _;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::gossip::CONSULT_MAX;
+use crate::interface::host::{Fault, Interest};
+use crate::interface::note::Missing;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::http1::client;
 use crate::server::admin::RequestId;
 use crate::server::tunnel::CONSULT_PATH;
-use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -178,7 +178,7 @@ const STATUS_MAX: usize = 4 << 20;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::WorkerId;
+    use crate::basics::id::WorkerId;
     use alloc::vec;
 
     /// Feeds a status response with a body of `bytes` bytes to a request, and returns the outcome.

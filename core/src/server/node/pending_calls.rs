@@ -6,10 +6,10 @@
 //! calls immediately.
 
 use super::Node;
+use crate::basics::time::Instant;
 use crate::routing::{Change, EndpointId, Failure, Routes};
 use crate::server::message::{PendingCall, ToWorker};
 use crate::server::shares::Shares;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -185,8 +185,8 @@ const GONE_MAX: usize = 65_536;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::head::{Fields, RequestHead};
-    use crate::id::{Boot, ConnIds, Side, WorkerId};
+    use crate::basics::id::{Boot, ConnIds, Side, WorkerId};
+    use crate::protocols::head::{Fields, RequestHead};
     use crate::routing::{Place, Tried, Upstream};
     use crate::server::message::CallId;
     use http::Method;

@@ -2,11 +2,11 @@
 //! and reports to agents who can reach them (`spec/precedence.md`).
 
 use super::Node;
-use crate::endpoints::{Access, EndpointRule, passthrough};
-use crate::gossip;
-use crate::host::Port;
-use crate::id::Boot;
-use crate::protection::{AccessReport, NODES_MAX, Protection, Restriction};
+use crate::access::endpoints::{Access, EndpointRule, passthrough};
+use crate::basics::id::Boot;
+use crate::cluster::gossip;
+use crate::interface::host::Port;
+use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
 use crate::routing::{Change, EndpointId, Place, Routes, Upstream};
 use crate::server::message::{Declaration, ToWorker};
 use alloc::collections::{BTreeMap, BTreeSet};

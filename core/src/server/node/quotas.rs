@@ -2,14 +2,14 @@
 //! and tunnels.
 
 use super::tenant_quotas::TenantQuotas;
-use crate::host::Action;
-use crate::id::{ConnId, WorkerId};
-use crate::management::{Registry, owner_of_key};
-use crate::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling};
+use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling};
+use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::time::Instant;
+use crate::cluster::management::{Registry, owner_of_key};
+use crate::interface::host::Action;
 use crate::routing::{Change, EndpointId, Place, Routes};
 use crate::server::message::{Message, ToWorker};
 use crate::server::settings::Settings;
-use crate::time::Instant;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;

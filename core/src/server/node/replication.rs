@@ -1,11 +1,11 @@
 //! Connects the node's records to the cluster, to storage, and to the features that use them.
 
 use super::{Lifecycle, Node, revocations};
-use crate::gossip;
-use crate::history;
-use crate::host;
-use crate::machine::Machine as _;
-use crate::records::{Action, Input, Kind};
+use crate::basics::machine::Machine as _;
+use crate::cluster::gossip;
+use crate::cluster::history;
+use crate::cluster::records::{Action, Input, Kind};
+use crate::interface::host;
 use crate::server::message::{ToDriver, ToVerifier, ToWorker};
 
 impl Node {

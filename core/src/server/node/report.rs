@@ -1,8 +1,10 @@
 //! The control plane's part in answering status queries.
 
 use super::{Clocks, Lifecycle, Node};
-use crate::gossip::{NOTE_PROGRAM, State, View};
-use crate::id::Boot;
+use crate::basics::id::Boot;
+use crate::basics::varint::wide;
+use crate::cluster::gossip::{NOTE_PROGRAM, State, View};
+use crate::proxy::traffic::{Counts, Store};
 use crate::routing::{EndpointId, Peer, PeerHealth, Place, TenantFilter, Upstream};
 use crate::server::cluster_query::overview::Health;
 use crate::server::status::details::Details;
@@ -10,8 +12,6 @@ use crate::server::status::{
     EndpointReport, EndpointRow, GossipNumbers, Listing, NODES_NAMED, NodePart, NodeRow, Numbers,
     PLACES_SHOWN, Paging, PlaceRow, Query, listing,
 };
-use crate::traffic::{Counts, Store};
-use crate::varint::wide;
 use alloc::boxed::Box;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -114,12 +114,12 @@ impl Node {
 
     fn local_endpoint_count(&self) -> usize {
         let own = self.gossip().and_then(|gossip| gossip.directory(gossip.me().boot));
-        own.map_or(self.routes.len(), crate::gossip::directory::Replica::endpoints)
+        own.map_or(self.routes.len(), crate::cluster::gossip::directory::Replica::endpoints)
     }
 
     pub(in crate::server) fn nodes(&self, paging: &Paging) -> Listing<NodeRow> {
         let me = self.settings.node_id.as_str();
-        let others = self.gossip().into_iter().flat_map(crate::gossip::Machine::views);
+        let others = self.gossip().into_iter().flat_map(crate::cluster::gossip::Machine::views);
         let others = others.map(|view| (view.member.id.as_str(), Some(view)));
         let mut rows: Vec<(&str, Option<View<'_>>)> = others.collect();
         rows.insert(rows.partition_point(|(id, _)| *id < me), (me, None));
@@ -134,7 +134,7 @@ impl Node {
     }
 
     fn local_row(&self) -> NodeRow {
-        let me = self.gossip().map(crate::gossip::Machine::me);
+        let me = self.gossip().map(crate::cluster::gossip::Machine::me);
         let draining = !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving);
         NodeRow {
             id: self.settings.node_id.clone(),
@@ -161,7 +161,7 @@ impl Node {
             addr: Some(member.addr),
             version: program.map(|(_, text)| String::from(&**text)),
             this: false,
-            endpoints: directory.map_or(0, crate::gossip::directory::Replica::endpoints),
+            endpoints: directory.map_or(0, crate::cluster::gossip::directory::Replica::endpoints),
             age: Some(self.clock.now() - since),
             rtt,
             links: [0; 3],

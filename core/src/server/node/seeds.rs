@@ -1,11 +1,11 @@
 //! Seed discovery: periodically resolves the names in `cluster.join`, and records why contacting
 //! their addresses failed.
 
-use crate::backoff::Backoff;
-use crate::host::Fault;
-use crate::id::AskId;
-use crate::note::{Missing, Note};
-use crate::time::Instant;
+use crate::basics::backoff::Backoff;
+use crate::basics::id::AskId;
+use crate::basics::time::Instant;
+use crate::interface::host::Fault;
+use crate::interface::note::{Missing, Note};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

@@ -2,13 +2,13 @@
 
 use super::evacuation::{Evacuation, Move};
 use super::{Lifecycle, Node};
-use crate::gossip;
-use crate::history::Input as HistoryInput;
-use crate::host::Action;
-use crate::note::Note;
+use crate::basics::varint::narrow;
+use crate::cluster::gossip;
+use crate::cluster::history::Input as HistoryInput;
+use crate::interface::host::Action;
+use crate::interface::note::Note;
 use crate::routing::Place;
 use crate::server::message::{ToDriver, ToWorker};
-use crate::varint::narrow;
 
 impl Node {
     pub(super) fn drain(&mut self) {

@@ -1,8 +1,8 @@
 //! Counts tenants' endpoints in the cluster, and their tunnels on this node
 //! (`spec/credentials.md`).
 
-use crate::management::{TenantLimits, owner_of_key};
-use crate::quotas::{Claim, Exceeded, Owner, Quota};
+use crate::access::quotas::{Claim, Exceeded, Owner, Quota};
+use crate::cluster::management::{TenantLimits, owner_of_key};
 use crate::routing::{Change, EndpointId, Place, Routes};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;

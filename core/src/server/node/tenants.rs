@@ -2,11 +2,11 @@
 //! (`spec/scopes.md`).
 
 use super::Node;
-use crate::answer;
-use crate::history::{Deletion, Input};
-use crate::machine::Machine as _;
-use crate::management::{Registry, TenantState};
-use crate::reason::Reason;
+use crate::basics::machine::Machine as _;
+use crate::basics::reason::Reason;
+use crate::cluster::history::{Deletion, Input};
+use crate::cluster::management::{Registry, TenantState};
+use crate::proxy::answer;
 use crate::server::admin::{Request, Response};
 use alloc::boxed::Box;
 use alloc::sync::Arc;

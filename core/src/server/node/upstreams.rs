@@ -1,10 +1,10 @@
 //! Applies new and lost upstreams to the routing table, and rebalances the node's tunnels.
 
 use super::{Lifecycle, Node, balance};
-use crate::gossip;
-use crate::host::Action;
-use crate::id::WorkerId;
-use crate::note::Note;
+use crate::basics::id::WorkerId;
+use crate::cluster::gossip;
+use crate::interface::host::Action;
+use crate::interface::note::Note;
 use crate::routing::{Change, Place};
 use crate::server::message::ToWorker;
 

@@ -2,12 +2,12 @@
 
 use super::Node;
 use super::peer_request::Purpose;
-use crate::event::Event;
-use crate::gossip::{self, State};
-use crate::management::usage;
-use crate::records::{Kind, Push, Record};
-use crate::time::Instant;
-use crate::traffic::{Batch, Totals};
+use crate::basics::time::Instant;
+use crate::cluster::gossip::{self, State};
+use crate::cluster::management::usage;
+use crate::cluster::records::{Kind, Push, Record};
+use crate::interface::event::Event;
+use crate::proxy::traffic::{Batch, Totals};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;

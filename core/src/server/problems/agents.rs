@@ -1,10 +1,10 @@
 //! The problems of agents.
 
 use super::list::List;
-use crate::api::history::{Agent, Page, Unattributed};
-use crate::api::problems::{Affected, Problem};
-use crate::history::view::{AgentFilter, View, Window};
-use crate::time::Instant;
+use crate::basics::time::Instant;
+use crate::cluster::api::history::{Agent, Page, Unattributed};
+use crate::cluster::api::problems::{Affected, Problem};
+use crate::cluster::history::view::{AgentFilter, View, Window};
 use alloc::collections::BTreeSet;
 use alloc::string::ToString as _;
 use core::time::Duration;

@@ -1,7 +1,7 @@
 //! The problems of nodes that would decide differently on the same request.
 
 use super::list::List;
-use crate::api::problems::{Affected, Problem};
+use crate::cluster::api::problems::{Affected, Problem};
 use crate::server::node::Node;
 use alloc::collections::BTreeMap;
 use alloc::format;

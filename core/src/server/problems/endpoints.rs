@@ -1,13 +1,13 @@
 //! The problems of endpoints, from the history and the traffic.
 
 use super::list::List;
-use crate::api::problems::{Affected, Problem};
-use crate::history::view::Loss;
+use crate::cluster::api::problems::{Affected, Problem};
+use crate::cluster::history::view::Loss;
+use crate::proxy::traffic::{Diagnosis, State};
 use crate::routing::EndpointId;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use crate::server::traffic::{Part, name, protocol};
-use crate::traffic::{Diagnosis, State};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -1,6 +1,6 @@
 //! Builds the list of problems.
 
-use crate::api::problems::{Affected, Problem};
+use crate::cluster::api::problems::{Affected, Problem};
 use alloc::string::String;
 use alloc::vec::Vec;
 

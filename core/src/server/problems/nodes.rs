@@ -1,8 +1,8 @@
 //! The problems of nodes and their certificates.
 
 use super::list::List;
-use crate::api::problems::{Affected, Problem};
-use crate::gossip::{self, State, View};
+use crate::cluster::api::problems::{Affected, Problem};
+use crate::cluster::gossip::{self, State, View};
 use crate::server::certificates::Row;
 use crate::server::cluster_query::Context;
 use crate::server::cluster_query::overview::{Certificate, Health};
@@ -47,7 +47,7 @@ pub(super) fn membership(list: &mut List, node: &Node, cx: &Context<'_>) {
     }
     for skew in node.clocks().skews() {
         let problem = Problem::warning("clock_skew", skew.describe())
-            .error_if(skew.seconds.unsigned_abs() > crate::auth::index::CLOCK_SKEW)
+            .error_if(skew.seconds.unsigned_abs() > crate::access::auth::index::CLOCK_SKEW)
             .hint("synchronize the clocks with NTP, because tokens depend on the time");
         // Without a majority, either clock may be the wrong one.
         for name in [skew.node].into_iter().chain(skew.reference) {

@@ -1,15 +1,15 @@
 //! Splicing: this node relays a tunnel between an agent and an entry node by copying bytes between
 //! two connections, without parsing them (`spec/shortcuts.md`).
 
-use crate::host::Event;
-use crate::id::ConnId;
-use crate::limits::Limits;
-use crate::machine::next_action;
-use crate::outbox::Outbox;
+use crate::basics::id::ConnId;
+use crate::basics::limits::Limits;
+use crate::basics::machine::next_action;
+use crate::basics::outbox::Outbox;
+use crate::basics::time::Instant;
+use crate::interface::host::Event;
+use crate::protocols::tunnel::shortcut::ShortcutField;
+use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent};
 use crate::server::connection::{Action, Connection, Role, Step};
-use crate::time::Instant;
-use crate::tunnel::shortcut::ShortcutField;
-use crate::tunnel::{ClientHandshake, HandshakeEvent};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;

@@ -1,9 +1,9 @@
 //! Results of status queries that the released [`Report`](super::Report) has no fields for.
 
 use super::{Page, Written};
-use crate::auth::Revocation;
-use crate::host::Port;
-use crate::id::WorkerId;
+use crate::access::auth::Revocation;
+use crate::basics::id::WorkerId;
+use crate::interface::host::Port;
 use crate::routing::{AgentState, EndpointId};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -34,7 +34,7 @@ pub struct Details {
     /// The address and the TCP endpoint of each fixed port. The worker adds them.
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
     /// For metrics: the counters by routing key. `None` stands for all endpoints beyond the limit.
-    pub traffic: Vec<(Option<EndpointId>, crate::traffic::Counts)>,
+    pub traffic: Vec<(Option<EndpointId>, crate::proxy::traffic::Counts)>,
 }
 
 /// The unavailable and ejected upstreams. Only the fields that concern the query are filled in.

@@ -8,19 +8,19 @@ mod paging;
 pub(crate) mod query;
 pub(crate) mod route;
 
-pub use crate::event::ShortcutKind;
-pub use crate::exposition::{About, Format, Written};
+pub use crate::interface::event::ShortcutKind;
+pub use crate::proxy::exposition::{About, Format, Written};
 pub(super) use paging::listing;
 pub use paging::{Listing, Paging};
 pub(super) use route::{PREFIX, target, tunnel_key};
 
 use super::tally::{LinkState, Tally};
-use crate::auth::Revocation;
-use crate::gossip::{self, State};
-use crate::id::{AskId, Boot, WorkerId};
-use crate::reason::Reason;
+use crate::access::auth::Revocation;
+use crate::basics::id::{AskId, Boot, WorkerId};
+use crate::basics::reason::Reason;
+use crate::cluster::gossip::{self, State};
+use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, PeerHealth};
-use crate::rpc::Identity;
 use alloc::boxed::Box;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -5,9 +5,9 @@ use super::{
     About, Format, Listing, Metrics, NodePart, NodeRow, Query, Report, TunnelRow, WorkerPart,
     listing,
 };
-use crate::auth::RevokedName;
-use crate::id::WorkerId;
-use crate::reason::Reason;
+use crate::access::auth::RevokedName;
+use crate::basics::id::WorkerId;
+use crate::basics::reason::Reason;
 use crate::routing::TenantFilter;
 use crate::server::admin::Response;
 use crate::server::node::Node;

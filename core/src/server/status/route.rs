@@ -1,7 +1,7 @@
 //! The parts of request targets and headers that status queries use.
 
 use super::{Paging, Query};
-use crate::id::WorkerId;
+use crate::basics::id::WorkerId;
 use crate::routing::EndpointId;
 use alloc::format;
 use alloc::string::String;

@@ -3,12 +3,12 @@
 use super::json::Writer;
 use super::part::Part;
 use super::{choice, name, window};
-use crate::api::traffic as api;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::cluster::api::traffic as api;
+use crate::proxy::traffic::STEPS;
 use crate::routing::EndpointId;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use crate::traffic::STEPS;
 use alloc::format;
 use serde::Serialize;
 
@@ -62,7 +62,8 @@ impl ClusterQuery for Detail {
         let online = choices.clone().find(|(key, _)| !node.routes().get(key).is_empty());
         let found = online.or_else(|| choices.find(|(_, part)| !part.series.is_empty()));
         let Some((key, part)) = found else {
-            let (name, minutes) = (name(&self.key), STEPS * crate::traffic::STEP_SECONDS / 60);
+            let (name, minutes) =
+                (name(&self.key), STEPS * crate::proxy::traffic::STEP_SECONDS / 60);
             let message = format!(
                 "endpoint {name} has no agent, and no traffic in the last {minutes} minutes"
             );

@@ -2,11 +2,11 @@
 
 use super::part::{Part, count_upstreams};
 use super::{name, protocol};
-use crate::api::traffic::{Point, Row, Totals, Traffic};
+use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
+use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, Sparse};
 use crate::routing::EndpointId;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use crate::traffic::{Activity, Counts, STEP_SECONDS, STEPS, Sparse};
 use alloc::vec::Vec;
 use core::time::Duration;
 

@@ -3,11 +3,11 @@
 use super::json::Writer;
 use super::part::{Part, Ranked, Ranking, capacity, matches};
 use super::{by_name, choice, page, window};
-use crate::api::traffic as api;
+use crate::cluster::api::traffic as api;
+use crate::proxy::traffic::{Rank, State};
 use crate::routing::EndpointId;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use crate::traffic::{Rank, State};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Ordering;

@@ -14,9 +14,9 @@ pub(super) use requests::{Explain, Failures};
 pub(super) use summary::Summary;
 
 use super::cluster_query::{Parameters, Refusal};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::proxy::traffic::{STEP_SECONDS, STEPS};
 use crate::routing::EndpointId;
-use crate::traffic::{STEP_SECONDS, STEPS};
 use alloc::format;
 use core::cmp::Ordering;
 

@@ -1,11 +1,11 @@
 //! A node's part of a traffic query, and the ranking of the merged parts.
 
 use super::{WINDOW_DEFAULT_SECONDS, by_name, name, page};
+use crate::basics::varint::{narrow, wide};
+use crate::proxy::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, State};
 use crate::routing::{EndpointId, Routes, TenantFilter, Upstream};
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use crate::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, State};
-use crate::varint::{narrow, wide};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -2,13 +2,13 @@
 
 use super::json::millis;
 use super::{name, page, protocol};
-use crate::api::traffic::{Hop, Request, Requests};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::basics::varint::narrow;
+use crate::cluster::api::traffic::{Hop, Request, Requests};
+use crate::proxy::traffic::{Attempt, Trace};
 use crate::routing::{EndpointId, Place};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use crate::traffic::{Attempt, Trace};
-use crate::varint::narrow;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

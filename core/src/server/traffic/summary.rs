@@ -3,11 +3,11 @@
 use super::json::{Writer, millis};
 use super::part::{Part, Ranked, Ranking, capacity};
 use super::{page, window};
-use crate::api::traffic as api;
+use crate::basics::varint::narrow;
+use crate::cluster::api::traffic as api;
+use crate::proxy::traffic::{Rank, State};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use crate::traffic::{Rank, State};
-use crate::varint::narrow;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use serde::Serialize;

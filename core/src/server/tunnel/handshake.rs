@@ -5,21 +5,22 @@
 //! [`refuse`](ServerHandshake::refuse), [`read`](ServerHandshake::read) or
 //! [`into_tunnel`](ServerHandshake::into_tunnel).
 
-use crate::answer::Reply;
-use crate::gossip::CONSULT_MAX;
-use crate::head::ResponseHead;
-use crate::http1::server as http1;
-use crate::limits::Limits;
-use crate::machine::Machine as _;
-use crate::outbox::Outbox;
-use crate::reason::Reason;
-use crate::seed::Seed;
+use crate::basics::limits::Limits;
+use crate::basics::machine::Machine as _;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::basics::wall::Wall;
+use crate::cluster::gossip::CONSULT_MAX;
+use crate::interface::host;
+use crate::protocols::head::ResponseHead;
+use crate::protocols::http1::server as http1;
+use crate::protocols::rpc;
+use crate::protocols::tunnel::{self, stage::Handshake};
+use crate::proxy::answer::Reply;
 use crate::server::admit::PeerQuery;
 use crate::server::connection::Inactivity;
-use crate::time::Instant;
-use crate::tunnel::{self, stage::Handshake};
-use crate::wall::Wall;
-use crate::{host, rpc};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use bytes::{Bytes, BytesMut};

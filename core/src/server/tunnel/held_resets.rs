@@ -1,13 +1,13 @@
 //! Keeps the reset of a relayed TCP connection behind the data that still waits for credit.
 
-use crate::call::{Body, Call};
-use crate::id::StreamId;
-use crate::limits::Limits;
-use crate::reason::Reason;
-use crate::rpc::Reset;
-use crate::tcp::flush_timeout;
-use crate::time::Instant;
-use crate::timers::Agenda;
+use crate::basics::id::StreamId;
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::basics::timers::Agenda;
+use crate::protocols::rpc::Reset;
+use crate::protocols::tcp::flush_timeout;
+use crate::proxy::call::{Body, Call};
 use alloc::collections::BTreeMap;
 
 /// The resets that a link has not passed to their calls yet, at most one per call.

@@ -1,17 +1,17 @@
 //! The registration state of an agent's tunnel.
 
-use crate::auth::Token;
-use crate::head::Fields;
-use crate::history::Cause;
-use crate::http1::rules;
-use crate::id::Boot;
-use crate::note::Note;
-use crate::resume::handshake::Request;
+use crate::access::auth::Token;
+use crate::basics::id::Boot;
+use crate::basics::time::Instant;
+use crate::cluster::history::Cause;
+use crate::interface::note::Note;
+use crate::protocols::head::Fields;
+use crate::protocols::http1::rules;
+use crate::protocols::resume::handshake::Request;
+use crate::protocols::rpc;
 use crate::routing::{AgentState, EndpointId};
-use crate::rpc;
 use crate::server::access::Lease;
 use crate::server::connection::AgentOrigin;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
 use core::net::SocketAddr;

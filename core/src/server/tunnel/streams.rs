@@ -1,17 +1,17 @@
 //! Maps outgoing calls to the streams of one tunnel, and queues calls that wait for a free stream.
 
-use crate::http1::{framing, rules};
-use crate::id::StreamId;
-use crate::reason::Reason;
-use crate::resume::{DEPARTED, handshake::Grant};
-use crate::rpc::{self, Reset, Word};
-use crate::seed::splitmix64;
+use crate::basics::id::StreamId;
+use crate::basics::reason::Reason;
+use crate::basics::seed::splitmix64;
+use crate::basics::stream_map::StreamMap;
+use crate::basics::time::Instant;
+use crate::basics::varint::wide;
+use crate::protocols::http1::{framing, rules};
+use crate::protocols::resume::{DEPARTED, handshake::Grant};
+use crate::protocols::rpc::{self, Reset, Word};
+use crate::protocols::tunnel;
 use crate::server::admit::Admission;
 use crate::server::message::CallId;
-use crate::stream_map::StreamMap;
-use crate::time::Instant;
-use crate::tunnel;
-use crate::varint::wide;
 use alloc::collections::VecDeque;
 use core::time::Duration;
 use hashbrown::HashTable;

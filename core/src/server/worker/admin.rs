@@ -2,16 +2,16 @@
 //! to queries, and delivers the responses.
 
 use super::Worker;
-use crate::answer::{self, Reply};
-use crate::id::{AskId, ConnId, WorkerId};
-use crate::reason::Reason;
+use crate::basics::id::{AskId, ConnId, WorkerId};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::proxy::answer::{self, Reply};
 use crate::routing::{EndpointId, TenantFilter};
 use crate::server::admin::{Asker, Request, Response};
 use crate::server::check::Decision;
 use crate::server::cluster_query::Context;
 use crate::server::message::ToNode;
 use crate::server::status::{Paging, Query, ShortcutKind, TunnelRow, WorkerPart, tunnel_key};
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,15 +1,15 @@
 //! Registration and removal of a worker's agent tunnels.
 
 use super::Worker;
-use crate::id::{Boot, ConnId};
-use crate::reason::Reason;
+use crate::basics::id::{Boot, ConnId};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::rpc;
 use crate::routing::{self, Change, EndpointId, Place};
-use crate::rpc;
 use crate::server::admit::Admission;
 use crate::server::connection::{Admitted, Kind, QuotaState, Role};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 

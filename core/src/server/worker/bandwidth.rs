@@ -1,9 +1,9 @@
 //! Passes the stream events of tenants' calls through the worker's traffic shaper.
 
 use super::{Lifecycle, Worker};
-use crate::id::WorkerId;
-use crate::management::owner_of_key;
-use crate::rpc::Word;
+use crate::basics::id::WorkerId;
+use crate::cluster::management::owner_of_key;
+use crate::protocols::rpc::Word;
 use crate::server::bandwidth::Context;
 use crate::server::message::{CallId, ToWorker};
 use alloc::sync::Arc;

@@ -2,18 +2,18 @@
 
 use super::Worker;
 use super::pings::Pings;
-use crate::auth::RevokedName;
-use crate::call::{Call, Placement, Remainder};
-use crate::http1::rules;
-use crate::id::ConnId;
-use crate::outbox::unpin;
-use crate::reason::Reason;
+use crate::access::auth::RevokedName;
+use crate::basics::id::ConnId;
+use crate::basics::outbox::unpin;
+use crate::basics::reason::Reason;
+use crate::basics::varint::{narrow, wide};
+use crate::protocols::http1::rules;
+use crate::protocols::rpc::{Reset, Word};
+use crate::proxy::call::{Call, Placement, Remainder};
 use crate::routing::{self, EndpointId, Failure, Place, Tried, Upstream, choose, choose_sticky};
-use crate::rpc::{Reset, Word};
 use crate::server::check::Decision;
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
-use crate::varint::{narrow, wide};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

@@ -2,18 +2,18 @@
 
 use super::Worker;
 use super::tokens::{Lookup, Share};
-use crate::answer;
-use crate::auth::{Grant, Token};
-use crate::endpoints::passwords::{PasswordResult, Progress};
-use crate::host::Port;
-use crate::id::ConnId;
-use crate::management::grants;
-use crate::quotas::{Owner, Quota};
-use crate::reason::Reason;
+use crate::access::auth::{Grant, Token};
+use crate::access::endpoints::passwords::{PasswordResult, Progress};
+use crate::access::quotas::{Owner, Quota};
+use crate::basics::id::ConnId;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::management::grants;
+use crate::interface::host::Port;
+use crate::proxy::answer;
 use crate::server::access::Access;
 use crate::server::check::{Check, Decision};
 use crate::server::message::{ToDriver, ToVerifier};
-use crate::time::Instant;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 

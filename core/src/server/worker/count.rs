@@ -1,17 +1,17 @@
 //! Updates a worker's metrics and connection counts.
 
 use super::Worker;
-use crate::event;
-use crate::host::{Action, Event, Port};
-use crate::id::ConnId;
-use crate::management::owner;
-use crate::note::Note;
-use crate::reason::Reason;
+use crate::basics::id::ConnId;
+use crate::basics::reason::Reason;
+use crate::basics::varint::wide;
+use crate::cluster::management::owner;
+use crate::interface::event;
+use crate::interface::host::{Action, Event, Port};
+use crate::interface::note::Note;
 use crate::routing::Place;
 use crate::server::connection::{self, Entry, Kind, Role};
 use crate::server::counts::Counts;
 use crate::server::tally::{LinkState, PortTally, Relayed, Requests, Tally};
-use crate::varint::wide;
 
 impl Tally {
     /// Counts the bytes of a socket event.

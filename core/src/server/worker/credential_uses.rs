@@ -1,9 +1,9 @@
 //! Reports which credentials are in use (`spec/credentials.md`), at no cost per request.
 
 use super::Worker;
-use crate::auth::{Grant, RevokedName};
-use crate::id::ConnId;
-use crate::management::grants::credential_key;
+use crate::access::auth::{Grant, RevokedName};
+use crate::basics::id::ConnId;
+use crate::cluster::management::grants::credential_key;
 use crate::server::message::ToNode;
 use alloc::collections::BTreeSet;
 

@@ -1,13 +1,13 @@
 //! The steps of a worker's graceful shutdown.
 
 use super::Worker;
-use crate::host::{Action, Port};
-use crate::id::ConnId;
+use crate::basics::id::ConnId;
+use crate::basics::time::Instant;
+use crate::basics::varint::{narrow, wide};
+use crate::interface::host::{Action, Port};
 use crate::server::connection::{Entry, Role, Step};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
-use crate::time::Instant;
-use crate::varint::{narrow, wide};
 use alloc::vec::Vec;
 
 /// The shutdown state of a worker.

@@ -1,10 +1,10 @@
 //! Eviction at the connection limit: closes the longest idle or stalled connections to admit new
 //! ones.
 
-use crate::id::{ConnId, ConnMap};
+use crate::basics::id::{ConnId, ConnMap};
+use crate::basics::time::Instant;
+use crate::basics::varint::wide;
 use crate::server::connection::{Entry, Inactivity};
-use crate::time::Instant;
-use crate::varint::wide;
 use alloc::vec::Vec;
 use core::time::Duration;
 

@@ -4,17 +4,17 @@
 //! the [limit for targets that end calls early](EarlyEnds).
 
 use super::outcome::{End, Outcome, PATIENCE_MIN, Stage};
-use crate::http1::rules;
-use crate::id::{Boot, ConnId};
-use crate::resume::handshake::Grant;
-use crate::resume::record::Readers;
+use crate::basics::id::{Boot, ConnId};
+use crate::basics::time::Instant;
+use crate::protocols::http1::rules;
+use crate::protocols::resume::handshake::Grant;
+use crate::protocols::resume::record::Readers;
+use crate::protocols::rpc::Word;
 use crate::routing::{
     EarlyEnds, Ejection, EndpointId, Failure, Outliers, Place, Purpose, Rank, Routes, Upstream,
     Verdict,
 };
-use crate::rpc::Word;
 use crate::server::message::{CallId, PendingCall};
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;

@@ -1,21 +1,21 @@
-//! Reports what happens to agents' connections to the node's [history](crate::history).
+//! Reports what happens to agents' connections to the node's [history](crate::cluster::history).
 
 use super::Worker;
 use super::tokens::Tokens;
-use crate::auth::{EndpointPattern, Grant, Token};
-use crate::event::Event;
-use crate::history::{Agent, Cause, Input, Observation, Stranger, TunnelChange};
-use crate::host::{HandshakeFailure, Port};
-use crate::id::ConnId;
-use crate::management::TenantState;
-use crate::note::TlsError;
-use crate::quotas::Owner;
-use crate::reason::Reason;
+use crate::access::auth::{EndpointPattern, Grant, Token};
+use crate::access::quotas::Owner;
+use crate::basics::id::ConnId;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::history::{Agent, Cause, Input, Observation, Stranger, TunnelChange};
+use crate::cluster::management::TenantState;
+use crate::interface::event::Event;
+use crate::interface::host::{HandshakeFailure, Port};
+use crate::interface::note::TlsError;
+use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, Place};
-use crate::rpc::Identity;
 use crate::server::connection::{Action, Admitted};
 use crate::server::message::ToNode;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;

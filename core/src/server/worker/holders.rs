@@ -1,11 +1,11 @@
 //! An index of the connections that a revocation can affect, so that a worker need not scan all of
 //! its connections for each revocation.
 
-use crate::auth::{Grant, Revocation, Revoked, RevokedName};
-use crate::id::ConnId;
-use crate::management::{grants, owner};
+use crate::access::auth::{Grant, Revocation, Revoked, RevokedName};
+use crate::basics::id::ConnId;
+use crate::basics::seed::fnv1a;
+use crate::cluster::management::{grants, owner};
 use crate::routing::EndpointId;
-use crate::seed::fnv1a;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
@@ -131,7 +131,7 @@ const KEYS_MAX: usize = 16;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::{ConnIds, Side};
+    use crate::basics::id::{ConnIds, Side};
     use alloc::string::ToString as _;
 
     #[test]

@@ -2,19 +2,19 @@
 //! links to its node full dials another. No endpoint can therefore use up the streams to a node.
 
 use super::Worker;
-use crate::host::{Action, Wire};
-use crate::id::{Boot, ConnId};
-use crate::limits::Limits;
-use crate::note::{Note, Why};
-use crate::reason::Reason;
+use crate::basics::id::{Boot, ConnId};
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::interface::host::{Action, Wire};
+use crate::interface::note::{Note, Why};
+use crate::protocols::rpc::{self, Reset, Word};
 use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
-use crate::rpc::{self, Reset, Word};
-use crate::seed::Seed;
 use crate::server::connection::{Entry, Kind};
 use crate::server::message::{CallId, ToNode};
 use crate::server::tally::LinkState;
 use crate::server::tunnel::outbound::OutboundLink;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
@@ -294,4 +294,4 @@ impl Worker {
 
 /// The largest node count sent to agents. An agent cannot use more nodes than it has tunnels per
 /// endpoint.
-const NODE_COUNT_MAX: usize = crate::tunnel::PER_LISTENER_MAX;
+const NODE_COUNT_MAX: usize = crate::protocols::tunnel::PER_LISTENER_MAX;

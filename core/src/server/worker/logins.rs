@@ -2,12 +2,13 @@
 //! or the provider (`spec/login.md`).
 
 use super::Worker;
-use crate::auth::index::{Change, Index};
-use crate::auth::{Revocation, Revoked};
-use crate::id::ConnId;
-use crate::login::Identity;
-use crate::quotas::Owner;
-use crate::seed::{Dice, Seed};
+use crate::access::auth::index::{Change, Index};
+use crate::access::auth::{Revocation, Revoked};
+use crate::access::login::Identity;
+use crate::access::quotas::Owner;
+use crate::basics::id::ConnId;
+use crate::basics::seed::{Dice, Seed};
+use crate::basics::time::Instant;
 use crate::server::check::{Decision, LoginStep};
 use crate::server::login::flow::{Attempt, Flow, Outcome};
 use crate::server::login::session::Session;
@@ -16,7 +17,6 @@ use crate::server::login::{Error, Failure};
 use crate::server::message::ToDriver;
 use crate::server::shares::Shares;
 use crate::server::snapshot::Snapshot;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;

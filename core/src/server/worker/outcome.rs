@@ -1,11 +1,11 @@
 //! Derives from the stream events of an attempt what the attempt shows about its service.
 
-use crate::head::ResponseHead;
-use crate::reason::Reason;
-use crate::resume::record::Summary;
+use crate::basics::reason::Reason;
+use crate::protocols::head::ResponseHead;
+use crate::protocols::resume::record::Summary;
+use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::tcp::postgres;
 use crate::routing::Verdict;
-use crate::rpc::{Reset, Word};
-use crate::tcp::postgres;
 use bytes::BytesMut;
 use core::time::Duration;
 use http::StatusCode;

@@ -2,11 +2,11 @@
 //! (`spec/limits.md`, "Workers").
 
 use super::Worker;
-use crate::id::ConnId;
+use crate::basics::id::ConnId;
+use crate::basics::time::Instant;
+use crate::basics::varint::{narrow, wide};
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
-use crate::time::Instant;
-use crate::varint::{narrow, wide};
 use alloc::vec::Vec;
 
 impl Worker {

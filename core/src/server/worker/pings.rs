@@ -5,13 +5,13 @@
 //! the probe, and only the probe can end the ejection.
 
 use super::Worker;
-use crate::head::{Fields, RequestHead};
-use crate::http1::rules;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::http1::rules;
+use crate::protocols::rpc::{Reset, Word};
 use crate::routing::{self, EndpointId, Place};
-use crate::rpc::{Reset, Word};
 use crate::server::message::{CallId, PendingCall};
-use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use core::time::Duration;
 use http::Method;

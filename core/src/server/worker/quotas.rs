@@ -2,13 +2,13 @@
 //! control plane.
 
 use super::Worker;
-use crate::auth::RevokedName;
-use crate::host::{Action, Port};
-use crate::id::ConnId;
-use crate::management::owner_of_key;
-use crate::note::Note;
-use crate::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
-use crate::reason::Reason;
+use crate::access::auth::RevokedName;
+use crate::access::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
+use crate::basics::id::ConnId;
+use crate::basics::reason::Reason;
+use crate::cluster::management::owner_of_key;
+use crate::interface::host::{Action, Port};
+use crate::interface::note::Note;
 use crate::routing::EndpointId;
 use crate::server::admit::RESERVE;
 use crate::server::check::{Decision, TENANT_RATE};

@@ -1,11 +1,11 @@
 //! Log throttling for refusals, so that unauthenticated peers cannot flood the log.
 
-use crate::host::Port;
-use crate::note::Note;
-use crate::quotas::Quota;
-use crate::reason::Reason;
-use crate::throttle::Throttle;
-use crate::time::Instant;
+use crate::access::quotas::Quota;
+use crate::basics::reason::Reason;
+use crate::basics::throttle::Throttle;
+use crate::basics::time::Instant;
+use crate::interface::host::Port;
+use crate::interface::note::Note;
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::time::Duration;

@@ -1,9 +1,9 @@
 //! Applies changes to managed rules and domains, at a cost that depends only on the change.
 
 use super::Worker;
-use crate::management::Registry;
+use crate::basics::time::Instant;
+use crate::cluster::management::Registry;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::time::Duration;

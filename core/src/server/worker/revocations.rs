@@ -6,15 +6,15 @@
 
 use super::Worker;
 use super::holders::Holders;
-use crate::auth::index::{CLOCK_SKEW, Change, Index, Update};
-use crate::auth::{Grant, Revocation, Revoked, RevokedName};
-use crate::id::ConnId;
+use crate::access::auth::index::{CLOCK_SKEW, Change, Index, Update};
+use crate::access::auth::{Grant, Revocation, Revoked, RevokedName};
+use crate::basics::id::ConnId;
+use crate::basics::wall::Wall;
 use crate::routing::EndpointId;
 use crate::server::access::Access;
 use crate::server::connection::{Entry, Kind};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
-use crate::wall::Wall;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 

@@ -2,18 +2,18 @@
 
 use super::Worker;
 use super::health::Ranking;
-use crate::event::{self, Shortcut};
-use crate::head::Fields;
-use crate::host::Event;
-use crate::http1::server::Request;
-use crate::id::{Boot, ConnId};
-use crate::reason::Reason;
+use crate::basics::id::{Boot, ConnId};
+use crate::basics::reason::Reason;
+use crate::interface::event::{self, Shortcut};
+use crate::interface::host::Event;
+use crate::protocols::head::Fields;
+use crate::protocols::http1::server::Request;
+use crate::protocols::rpc;
+use crate::protocols::tunnel::ClientHandshake;
 use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, Place, Tried, Upstream};
-use crate::rpc;
 use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
 use crate::server::message::{PendingCall, ToNode, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
-use crate::tunnel::ClientHandshake;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::ToString as _;

@@ -2,13 +2,13 @@
 //! (`spec/credentials.md`).
 
 use super::Worker;
-use crate::auth::index::CLOCK_SKEW;
-use crate::auth::{Revocation, Revoked, RevokedName};
-use crate::history::Cause;
-use crate::host::Port;
-use crate::id::ConnId;
-use crate::management::{Registry, grants, owner};
-use crate::reason::Reason;
+use crate::access::auth::index::CLOCK_SKEW;
+use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::basics::id::ConnId;
+use crate::basics::reason::Reason;
+use crate::cluster::history::Cause;
+use crate::cluster::management::{Registry, grants, owner};
+use crate::interface::host::Port;
 use crate::routing::EndpointId;
 use crate::server::connection::Connection as _;
 use crate::server::message::ToNode;

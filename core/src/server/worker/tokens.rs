@@ -1,13 +1,13 @@
 //! A worker's cache of verified tokens.
 
-use crate::auth::{Grant, Token};
-use crate::host::Port;
-use crate::id::ConnId;
-use crate::quotas::Owner;
-use crate::reason::Reason;
+use crate::access::auth::{Grant, Token};
+use crate::access::quotas::Owner;
+use crate::basics::id::ConnId;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::interface::host::Port;
 use crate::server::access::Access;
 use crate::server::shares::Shares;
-use crate::time::Instant;
 use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

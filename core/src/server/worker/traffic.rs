@@ -1,13 +1,13 @@
 //! Counts a worker's client requests by endpoint, and reports them to the control plane.
 
 use super::{Lifecycle, Worker};
-use crate::call::Outcome;
-use crate::management::Registry;
+use crate::basics::time::Instant;
+use crate::cluster::management::Registry;
+use crate::proxy::call::Outcome;
+use crate::proxy::traffic::Sample;
 use crate::routing::Place;
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
-use crate::time::Instant;
-use crate::traffic::Sample;
 
 impl Worker {
     /// Counts the end of a client request.

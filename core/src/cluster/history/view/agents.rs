@@ -1,11 +1,11 @@
 //! The connected agents of the whole cluster.
 
 use super::{Page, View, api, contains, non_empty};
-use crate::history::entry::{Agent, Kind, TokenTimes};
-use crate::history::summary::OpenEntry;
-use crate::history::{Millis, millis};
+use crate::basics::time::Instant;
+use crate::cluster::history::entry::{Agent, Kind, TokenTimes};
+use crate::cluster::history::summary::OpenEntry;
+use crate::cluster::history::{Millis, millis};
 use crate::routing::{AgentState, EndpointId};
-use crate::time::Instant;
 use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;

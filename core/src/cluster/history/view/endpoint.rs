@@ -3,12 +3,12 @@
 use super::lifetime::{Lifetime, Period, SIMULTANEOUS};
 use super::{Item, Page, Who, Window, api};
 use super::{View, timeline};
-use crate::history::entry::{Entry, Kind};
-use crate::history::log::Log;
-use crate::history::nodes::Nodes;
-use crate::history::{Cause, Millis};
+use crate::basics::time::Instant;
+use crate::cluster::history::entry::{Entry, Kind};
+use crate::cluster::history::log::Log;
+use crate::cluster::history::nodes::Nodes;
+use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;

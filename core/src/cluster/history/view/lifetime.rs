@@ -1,9 +1,9 @@
 //! Combines the entries of all nodes into the periods of each agent.
 
-use crate::history::entry::{Entry, Kind};
-use crate::history::log::Log;
-use crate::history::nodes::Nodes;
-use crate::history::{Cause, Millis};
+use crate::cluster::history::entry::{Entry, Kind};
+use crate::cluster::history::log::Log;
+use crate::cluster::history::nodes::Nodes;
+use crate::cluster::history::{Cause, Millis};
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 

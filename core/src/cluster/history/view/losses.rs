@@ -1,9 +1,9 @@
 //! The endpoints that went offline unintentionally. This view decodes no history.
 
 use super::{View, Window};
-use crate::history::{Cause, Millis};
+use crate::basics::time::Instant;
+use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::vec::Vec;
 use core::time::Duration;
 

@@ -4,9 +4,9 @@ use super::endpoint::refusals;
 use super::lifetime::Lifetime;
 use super::unattributed::Suspects;
 use super::{Page, View, Who, Window, api, contains};
-use crate::history::{Cause, Millis};
+use crate::basics::time::Instant;
+use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::string::String;
 
 /// Selects offline endpoints.

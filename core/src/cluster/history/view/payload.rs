@@ -1,13 +1,13 @@
 //! The request body of the webhook.
 
-use crate::api::history::Who;
-use crate::history::entry::Kind;
-use crate::history::log::Log;
-use crate::history::nodes::Nodes;
-use crate::history::notice::Notice;
-use crate::history::{Cause, Millis};
+use crate::basics::wall::Wall;
+use crate::cluster::api::history::Who;
+use crate::cluster::history::entry::Kind;
+use crate::cluster::history::log::Log;
+use crate::cluster::history::nodes::Nodes;
+use crate::cluster::history::notice::Notice;
+use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use crate::wall::Wall;
 use alloc::format;
 use alloc::string::String;
 use serde::Serialize;

@@ -1,13 +1,13 @@
 //! The availability of an endpoint over time.
 
 use super::lifetime::Lifetime;
-use crate::api::history::State;
-use crate::history::entry::Kind;
-use crate::history::log::Log;
-use crate::history::{Cause, Millis};
+use crate::cluster::api::history::State;
+use crate::cluster::history::entry::Kind;
+use crate::cluster::history::log::Log;
+use crate::cluster::history::{Cause, Millis};
 use alloc::vec::Vec;
 
-type Segment = crate::api::history::Segment<Cause>;
+type Segment = crate::cluster::api::history::Segment<Cause>;
 
 /// Returns the segments from the first known moment at or after `from` until `now`.
 pub(super) fn segments(

@@ -2,12 +2,12 @@
 
 use super::lifetime::{Lifetime, Period};
 use super::{Item, Page, View, Who, Window, api, non_empty};
-use crate::history::Cause;
-use crate::history::cause::alert_name;
-use crate::history::strangers::{RETENTION, Series, Stranger};
-use crate::history::summary::Summary;
+use crate::basics::time::Instant;
+use crate::cluster::history::Cause;
+use crate::cluster::history::cause::alert_name;
+use crate::cluster::history::strangers::{RETENTION, Series, Stranger};
+use crate::cluster::history::summary::Summary;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::collections::{BTreeMap, BTreeSet, btree_map};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;

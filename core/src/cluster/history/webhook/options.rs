@@ -1,9 +1,9 @@
 //! The settings that select and format the webhook's events.
 
-use crate::auth::EndpointPattern;
-use crate::history::entry::Kind;
-use crate::history::log::Log;
-use crate::history::{Cause, Millis};
+use crate::access::auth::EndpointPattern;
+use crate::cluster::history::entry::Kind;
+use crate::cluster::history::log::Log;
+use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
 use alloc::vec::Vec;
 use core::time::Duration;

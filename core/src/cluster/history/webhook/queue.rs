@@ -1,8 +1,8 @@
 //! The order and pace of the webhook's attempts.
 
 use super::Delivery;
+use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use crate::time::Instant;
 use alloc::collections::BTreeSet;
 use core::cmp::Reverse;
 

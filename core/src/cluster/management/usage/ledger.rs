@@ -1,12 +1,12 @@
 //! Collects a node's usage, and writes it to the records at a bounded rate.
 
 use super::{Page, RETENTION_MONTHS, prefix};
-use crate::management::{Registry, epoch, owner_of_key};
-use crate::records::{self, Kind, WriteError};
-use crate::time::Instant;
-use crate::traffic::{Batch, Totals};
-use crate::varint::wide;
-use crate::wall::Wall;
+use crate::basics::time::Instant;
+use crate::basics::varint::wide;
+use crate::basics::wall::Wall;
+use crate::cluster::management::{Registry, epoch, owner_of_key};
+use crate::cluster::records::{self, Kind, WriteError};
+use crate::proxy::traffic::{Batch, Totals};
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
@@ -149,7 +149,7 @@ const RETRIES_MAX: usize = 250_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::id::Boot;
+    use crate::basics::id::Boot;
 
     fn ledger(tenants: usize) -> Ledger {
         let mut ledger = Ledger::new(1);

@@ -7,9 +7,9 @@ pub(crate) use ledger::Ledger;
 pub(super) use page::reconcile;
 
 use super::{Registry, epoch};
-use crate::records::{self, Kind, Record};
-use crate::traffic::Totals;
-use crate::wall::Wall;
+use crate::basics::wall::Wall;
+use crate::cluster::records::{self, Kind, Record};
+use crate::proxy::traffic::Totals;
 use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;

@@ -1,8 +1,8 @@
 //! The value of a usage record: a part of one tenant's counters for one month.
 
-use crate::records::Record;
-use crate::traffic::Totals;
-use crate::varint::{self, Cursor};
+use crate::basics::varint::{self, Cursor};
+use crate::cluster::records::Record;
+use crate::proxy::traffic::Totals;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 

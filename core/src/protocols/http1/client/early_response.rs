@@ -4,7 +4,7 @@
 //! responding (RFC 9110, section 7.5), so the client keeps sending that body.
 
 use super::{Action, Machine};
-use crate::http1::connection::{Reading, Writing};
+use crate::protocols::http1::connection::{Reading, Writing};
 use bytes::BytesMut;
 
 impl Machine {

@@ -1,9 +1,9 @@
 //! Completion, errors and timeouts for the HTTP/1 client.
 
 use super::{Action, Machine};
-use crate::http1::connection::{Activity, Reading, Timer, Writing};
-use crate::http1::defect::{Cause, Defect};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::http1::connection::{Activity, Reading, Timer, Writing};
+use crate::protocols::http1::defect::{Cause, Defect};
 use alloc::boxed::Box;
 
 impl Machine {

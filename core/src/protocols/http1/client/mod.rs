@@ -14,11 +14,11 @@ mod writing;
 
 use super::connection::{Activity, Connection, Reading};
 use super::defect::Defect;
-use crate::head::{Fields, RequestHead, ResponseHead};
-use crate::limits::Limits;
-use crate::outbox::{Outbox, unpin};
-use crate::reason::Reason;
-use crate::time::Instant;
+use crate::basics::limits::Limits;
+use crate::basics::outbox::{Outbox, unpin};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

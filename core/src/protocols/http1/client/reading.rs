@@ -1,12 +1,12 @@
 //! Reading responses from an HTTP/1 server.
 
 use super::{Action, Machine};
-use crate::head::ResponseHead;
-use crate::http1::connection::{BodyError, Connection, Reading, Writing};
-use crate::http1::defect::{Cause, Defect};
-use crate::http1::head::{self, HeadProgress, Syntax};
-use crate::http1::{framing, rules};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::ResponseHead;
+use crate::protocols::http1::connection::{BodyError, Connection, Reading, Writing};
+use crate::protocols::http1::defect::{Cause, Defect};
+use crate::protocols::http1::head::{self, HeadProgress, Syntax};
+use crate::protocols::http1::{framing, rules};
 use bytes::BytesMut;
 use http::{StatusCode, Version};
 

@@ -1,13 +1,13 @@
 //! Writing requests to an HTTP/1 server.
 
 use super::{Exchange, Machine};
-use crate::head::{RequestHead, elements};
-use crate::http1::body::{Encoder, LengthMismatch};
-use crate::http1::connection::{Reading, Writing};
-use crate::http1::framing::{self, Body};
-use crate::http1::head::{self, HeadProgress};
-use crate::http1::rules;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{RequestHead, elements};
+use crate::protocols::http1::body::{Encoder, LengthMismatch};
+use crate::protocols::http1::connection::{Reading, Writing};
+use crate::protocols::http1::framing::{self, Body};
+use crate::protocols::http1::head::{self, HeadProgress};
+use crate::protocols::http1::rules;
 
 impl Machine {
     /// Starts an exchange by writing the request head.

@@ -10,11 +10,11 @@
 //! [`cancel`](Machine::cancel) only notifies the parent.
 
 use super::{Action, Lifecycle, Machine};
-use crate::http1::body::Encoder;
-use crate::http1::connection::{Activity, Reading, Timer, Writing};
-use crate::limits::Limits;
-use crate::outbox::Outbox;
-use crate::reason::Reason;
+use crate::basics::limits::Limits;
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::protocols::http1::body::Encoder;
+use crate::protocols::http1::connection::{Activity, Reading, Timer, Writing};
 use core::time::Duration;
 use http::Method;
 

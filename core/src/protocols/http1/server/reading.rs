@@ -1,11 +1,11 @@
 //! Reading requests from an HTTP/1 client.
 
 use super::{Action, Exchange, Lifecycle, Machine, Request};
-use crate::head::{RequestHead, valid_name};
-use crate::http1::connection::{BodyError, Reading, Timer, Writing};
-use crate::http1::framing;
-use crate::http1::head::{self, HeadProgress, ParseError, Syntax};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{RequestHead, valid_name};
+use crate::protocols::http1::connection::{BodyError, Reading, Timer, Writing};
+use crate::protocols::http1::framing;
+use crate::protocols::http1::head::{self, HeadProgress, ParseError, Syntax};
 use bytes::BytesMut;
 use core::time::Duration;
 use http::{Method, Version};

@@ -1,12 +1,12 @@
 //! Writing responses to an HTTP/1 client.
 
 use super::Machine;
-use crate::head::ResponseHead;
-use crate::http1::body::{Encoder, LengthMismatch};
-use crate::http1::connection::{Reading, Timer, Writing};
-use crate::http1::framing::{self, Body};
-use crate::http1::{head, rules};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::ResponseHead;
+use crate::protocols::http1::body::{Encoder, LengthMismatch};
+use crate::protocols::http1::connection::{Reading, Timer, Writing};
+use crate::protocols::http1::framing::{self, Body};
+use crate::protocols::http1::{head, rules};
 use alloc::format;
 use http::{StatusCode, Version};
 

@@ -2,7 +2,7 @@
 
 use super::table::{Found, Table};
 use super::{Decoder, Encoder, Malformed, TABLE_BYTES, huffman};
-use crate::seed::Seed;
+use crate::basics::seed::Seed;
 use alloc::string::String;
 use alloc::vec::Vec;
 use data_encoding::HEXLOWER_PERMISSIVE;

@@ -1,10 +1,10 @@
 //! Tests of the limits on memory and work that a peer can cause.
 
 use super::kit::{GET, POST, Rig, goaway, reset, wire};
-use crate::http2::frame::{Code, END_HEADERS, Kind};
-use crate::http2::server::{Action, Input};
-use crate::limits::Limits;
-use crate::reason::Reason;
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::protocols::http2::frame::{Code, END_HEADERS, Kind};
+use crate::protocols::http2::server::{Action, Input};
 use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;

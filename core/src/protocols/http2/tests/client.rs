@@ -1,14 +1,14 @@
 //! Tests of the client state machine against a test server that can send arbitrary frames.
 
 use super::kit::{Frame, List, fields, request, wire};
-use crate::http2::PREFACE;
-use crate::http2::client::{Action, Input, Machine};
-use crate::http2::frame::{ACK, Code, END_STREAM, HEAD_BYTES, Head, Kind, number};
-use crate::http2::hpack::{Decoder, Encoder};
-use crate::limits::Limits;
-use crate::machine::Machine as _;
-use crate::reason::Reason;
-use crate::time::Instant;
+use crate::basics::limits::Limits;
+use crate::basics::machine::Machine as _;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::http2::PREFACE;
+use crate::protocols::http2::client::{Action, Input, Machine};
+use crate::protocols::http2::frame::{ACK, Code, END_STREAM, HEAD_BYTES, Head, Kind, number};
+use crate::protocols::http2::hpack::{Decoder, Encoder};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;

@@ -1,11 +1,11 @@
 //! Tests of how streams and connections end.
 
 use super::kit::{GET, List, POST, Rig, goaway, reset};
-use crate::http2::ending::SHUTDOWN_PING;
-use crate::http2::frame::{ACK, Code, END_STREAM, Kind, number};
-use crate::http2::server::{Action, Input};
-use crate::limits::Limits;
-use crate::reason::Reason;
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::protocols::http2::ending::SHUTDOWN_PING;
+use crate::protocols::http2::frame::{ACK, Code, END_STREAM, Kind, number};
+use crate::protocols::http2::server::{Action, Input};
 use alloc::vec;
 use alloc::vec::Vec;
 use core::time::Duration;

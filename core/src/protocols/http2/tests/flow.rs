@@ -1,9 +1,9 @@
 //! Flow control tests: a slow stream blocks no other stream and buffers little.
 
 use super::kit::{GET, POST, Rig, goaway, reset};
-use crate::http2::frame::{Code, Kind, number};
-use crate::http2::server::{Action, Input};
-use crate::limits::Limits;
+use crate::basics::limits::Limits;
+use crate::protocols::http2::frame::{Code, Kind, number};
+use crate::protocols::http2::server::{Action, Input};
 use alloc::vec;
 use alloc::vec::Vec;
 

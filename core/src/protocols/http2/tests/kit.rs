@@ -1,15 +1,15 @@
 //! A test client that can send arbitrary frames to the server state machine.
 
-use crate::head::{Fields, RequestHead, ResponseHead};
-use crate::http2::StreamId;
-use crate::http2::frame::{self, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind};
-use crate::http2::hpack::{Decoder, Encoder};
-use crate::http2::server::{Action, Input, Machine};
-use crate::limits::Limits;
-use crate::machine::Machine as _;
-use crate::outbox::Outbox;
-use crate::seed::Seed;
-use crate::time::Instant;
+use crate::basics::limits::Limits;
+use crate::basics::machine::Machine as _;
+use crate::basics::outbox::Outbox;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::protocols::head::{Fields, RequestHead, ResponseHead};
+use crate::protocols::http2::StreamId;
+use crate::protocols::http2::frame::{self, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind};
+use crate::protocols::http2::hpack::{Decoder, Encoder};
+use crate::protocols::http2::server::{Action, Input, Machine};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -48,7 +48,7 @@ impl Rig {
 
     pub(super) fn with(limits: Limits) -> Self {
         let mut rig = Self::fresh(limits);
-        rig.feed(crate::http2::PREFACE);
+        rig.feed(crate::protocols::http2::PREFACE);
         rig.send(Kind::Settings, 0, 0, &[]);
         rig.frames();
         rig

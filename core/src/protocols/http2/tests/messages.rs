@@ -1,16 +1,16 @@
 //! Tests of the conversion between HTTP/2 messages and their HTTP/1 form.
 
 use super::kit::{GET, List, POST, Rig, fields, goaway, reset};
-use crate::http2::frame::{Code, END_STREAM, Kind};
-use crate::http2::server::{Action, Input};
-use crate::limits::Limits;
-use crate::reason::Reason;
-use crate::wall::Wall;
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::basics::wall::Wall;
+use crate::protocols::http2::frame::{Code, END_STREAM, Kind};
+use crate::protocols::http2::server::{Action, Input};
 use alloc::vec;
 use alloc::vec::Vec;
 use http::{Method, Version};
 
-fn request(rig: &mut Rig) -> crate::http1::server::Request {
+fn request(rig: &mut Rig) -> crate::protocols::http1::server::Request {
     let first = rig.actions().remove(0);
     let Action::Request(_, request) = first else { panic!("{first:?}") };
     request

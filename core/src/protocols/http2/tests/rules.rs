@@ -1,10 +1,10 @@
 //! Tests of protocol violations in individual frames.
 
 use super::kit::{GET, POST, Rig, goaway, reset, wire};
-use crate::http2::frame::{ACK, Code, Kind};
-use crate::http2::server::{Action, Input};
-use crate::limits::Limits;
-use crate::reason::Reason;
+use crate::basics::limits::Limits;
+use crate::basics::reason::Reason;
+use crate::protocols::http2::frame::{ACK, Code, Kind};
+use crate::protocols::http2::server::{Action, Input};
 use alloc::vec;
 use alloc::vec::Vec;
 
@@ -126,7 +126,7 @@ fn settings_and_pings_are_answered() {
 
 #[test]
 fn connection_preface_may_be_fragmented_and_must_precede_settings() {
-    let mut good = crate::http2::PREFACE.to_vec();
+    let mut good = crate::protocols::http2::PREFACE.to_vec();
     good.extend(wire(Kind::Settings, 0, 0, &[]));
     let mut rig = Rig::fresh(Limits::default());
     for byte in good {
@@ -134,7 +134,7 @@ fn connection_preface_may_be_fragmented_and_must_precede_settings() {
     }
     rig.head(1, GET, true);
     assert!(matches!(rig.actions()[..], [Action::Request(1, _)]));
-    let mut late = crate::http2::PREFACE.to_vec();
+    let mut late = crate::protocols::http2::PREFACE.to_vec();
     late.extend(wire(Kind::Ping, 0, 0, &[0; 8]));
     for bad in [b"PRI * HTTP/1.1".to_vec(), late] {
         let mut rig = Rig::fresh(Limits::default());

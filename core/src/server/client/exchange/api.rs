@@ -2,15 +2,15 @@
 
 use super::checks::{PendingRequest, Suspended};
 use super::{Exchange, Reuse};
-use crate::answer::{self, Reply};
-use crate::call;
-use crate::head::RequestHead;
-use crate::host::Port;
-use crate::http1::server::Request;
-use crate::quotas::Owner;
-use crate::reason::Reason;
+use crate::access::quotas::Owner;
+use crate::basics::reason::Reason;
+use crate::interface::host::Port;
+use crate::protocols::head::RequestHead;
+use crate::protocols::http1::server::Request;
+use crate::protocols::rpc::Word;
+use crate::proxy::answer::{self, Reply};
+use crate::proxy::call;
 use crate::routing::HEADER;
-use crate::rpc::Word;
 use crate::server::admin::{Intake, Next};
 use crate::server::check::{Check, Decision};
 use crate::server::client::Client;

@@ -3,12 +3,12 @@
 
 use super::tokens::Operation;
 use super::{Exchange, tcp};
-use crate::answer::Reply;
-use crate::auth::Token;
-use crate::call::Record;
-use crate::head::RequestHead;
-use crate::host::Port;
-use crate::reason::Reason;
+use crate::access::auth::Token;
+use crate::basics::reason::Reason;
+use crate::interface::host::Port;
+use crate::protocols::head::RequestHead;
+use crate::proxy::answer::Reply;
+use crate::proxy::call::Record;
 use crate::routing::EndpointId;
 use crate::server::admin::Intake;
 use crate::server::admit::{Credentials, Refusal};

@@ -1,11 +1,11 @@
 //! The format of error responses: a gRPC status, an HTML page or JSON (`spec/errors.md`).
 
 use super::Exchange;
-use crate::answer::{self, Reply};
-use crate::error_page;
-use crate::head::{Fields, ResponseHead};
-use crate::http1::rules;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{Fields, ResponseHead};
+use crate::protocols::http1::rules;
+use crate::proxy::answer::{self, Reply};
+use crate::proxy::error_page;
 use crate::server::client::Client;
 use core::fmt::Display;
 

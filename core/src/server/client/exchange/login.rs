@@ -2,13 +2,14 @@
 
 use super::tokens::Operation;
 use super::{Exchange, PendingRequest, Suspended};
-use crate::auth::Revocation;
-use crate::endpoints::Access;
-use crate::error_page::escape_html;
-use crate::head::{RequestHead, ResponseHead};
-use crate::host::Port;
-use crate::login::{cookie, wire};
-use crate::reason::Reason;
+use crate::access::auth::Revocation;
+use crate::access::endpoints::Access;
+use crate::access::login::{cookie, wire};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::interface::host::Port;
+use crate::protocols::head::{RequestHead, ResponseHead};
+use crate::proxy::error_page::escape_html;
 use crate::routing::EndpointId;
 use crate::server::admit::{LoginRequired, Visit, Visitor};
 use crate::server::check::{Check, LoginStep};
@@ -17,7 +18,6 @@ use crate::server::connection::Action;
 use crate::server::login::Error;
 use crate::server::login::flow::{LOGIN_PATH, Outcome};
 use crate::server::login::session::{AgentGroups, Session};
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::ToString as _;
@@ -260,7 +260,7 @@ impl Exchange {
     fn end_session(&mut self, client: &mut Client, error: &Error) {
         self.login = None;
         let Some(call) = &mut self.call else { return };
-        if call.response() > crate::call::Response::Interim {
+        if call.response() > crate::proxy::call::Response::Interim {
             return self.refuse(client, error.reason());
         }
         call.cancel(Reason::Canceled, &mut client.call_actions);

@@ -1,9 +1,9 @@
 //! CORS preflights that a rule admits without credentials (`spec/access.md`).
 
 use super::Exchange;
-use crate::endpoints::authentication::strip_preflight_response;
-use crate::head::{RequestHead, ResponseHead};
-use crate::reason::Reason;
+use crate::access::endpoints::authentication::strip_preflight_response;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::routing::EndpointId;
 use crate::server::client::Client;
 use bytes::BytesMut;

@@ -1,15 +1,15 @@
 //! The start of a call to a TCP endpoint, and the errors that keep TCP and HTTP apart.
 
 use super::{Exchange, PendingRequest};
-use crate::call::Record;
-use crate::quotas::Quota;
-use crate::reason::Reason;
-use crate::resume::handshake::Request;
+use crate::access::quotas::Quota;
+use crate::basics::reason::Reason;
+use crate::protocols::resume::handshake::Request;
+use crate::protocols::rpc::Word;
+use crate::protocols::tcp::call::{self, Origin};
+use crate::proxy::call::Record;
 use crate::routing::EndpointId;
-use crate::rpc::Word;
 use crate::server::admit::TcpRequest;
 use crate::server::client::{Client, forward};
-use crate::tcp::call::{self, Origin};
 use http::Method;
 
 impl Exchange {

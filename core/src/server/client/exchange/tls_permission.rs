@@ -3,10 +3,10 @@
 
 use super::checks::Suspended;
 use super::{Exchange, Reuse};
-use crate::answer;
-use crate::head::RequestHead;
-use crate::http1::server::Request;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::protocols::head::RequestHead;
+use crate::protocols::http1::server::Request;
+use crate::proxy::answer;
 use crate::routing::{EndpointId, host_name, host_of};
 use crate::server::check::Check;
 use crate::server::client::Client;

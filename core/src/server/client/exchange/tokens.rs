@@ -1,13 +1,13 @@
 //! Token authorization of client requests on ports that require a token.
 
 use super::{Exchange, Suspended};
-use crate::auth::{Revocation, RevokedName, Token};
-use crate::call::Record;
-use crate::head::RequestHead;
-use crate::host::Port;
-use crate::http1::rules;
-use crate::quotas::{Owner, Quota};
-use crate::reason::Reason;
+use crate::access::auth::{Revocation, RevokedName, Token};
+use crate::access::quotas::{Owner, Quota};
+use crate::basics::reason::Reason;
+use crate::interface::host::Port;
+use crate::protocols::head::RequestHead;
+use crate::protocols::http1::rules;
+use crate::proxy::call::Record;
 use crate::routing::EndpointId;
 use crate::server::access::Access;
 use crate::server::check::Check;

@@ -1,10 +1,10 @@
 //! Property tests for the rebalancer under random arrivals and departures, and example tests.
 
 use super::*;
-use crate::id::{ConnIds, Side, WorkerId};
+use crate::basics::id::{ConnIds, Side, WorkerId};
+use crate::basics::seed::Seed;
+use crate::basics::varint::{narrow, wide};
 use crate::routing::EndpointId;
-use crate::seed::Seed;
-use crate::varint::{narrow, wide};
 
 /// One node's rebalancer, together with the true state to compare it with.
 struct Node {

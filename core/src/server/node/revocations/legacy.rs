@@ -4,9 +4,9 @@
 //! publishes these entries, because an older node can join at any time and must have the
 //! revocations before it becomes ready.
 
-use crate::auth::Revocation;
-use crate::gossip::{self, NOTE_PROGRAM, directory::Op};
-use crate::id::Boot;
+use crate::access::auth::Revocation;
+use crate::basics::id::Boot;
+use crate::cluster::gossip::{self, NOTE_PROGRAM, directory::Op};
 use crate::routing::EndpointId;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;

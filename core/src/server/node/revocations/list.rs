@@ -1,6 +1,6 @@
 //! The list of revocations that a node enforces.
 
-use crate::auth::{Revocation, Revoked, RevokedName};
+use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::server::status::{Listing, Paging, listing};
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

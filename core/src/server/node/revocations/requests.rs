@@ -1,11 +1,11 @@
 //! Operators' requests to add or remove revocations (`spec/admin.md`). A request succeeds only when
 //! every worker enforces the change and storage has written it.
 
-use crate::answer;
-use crate::auth::{Revocation, RevokedName};
-use crate::id::WorkerId;
-use crate::reason::Reason;
-use crate::records;
+use crate::access::auth::{Revocation, RevokedName};
+use crate::basics::id::WorkerId;
+use crate::basics::reason::Reason;
+use crate::cluster::records;
+use crate::proxy::answer;
 use crate::server::admin::{RequestId, Response};
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::format;

@@ -1,15 +1,15 @@
 //! Sends calls to an agent, and queues them while its tunnel is at its stream limit or may be dead.
 
 use super::AgentConnection;
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::tcp::call::{is_request, private_refusal};
+use crate::protocols::tunnel::stage::Stage;
 use crate::routing::Routes;
-use crate::rpc::{Reset, Word};
 use crate::server::connection::Action;
 use crate::server::message::CallId;
 use crate::server::tunnel::streams::queue_timeout;
-use crate::tcp::call::{is_request, private_refusal};
-use crate::time::Instant;
-use crate::tunnel::stage::Stage;
 
 impl AgentConnection {
     /// Handles a stream event from a caller.

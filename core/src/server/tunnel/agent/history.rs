@@ -1,9 +1,9 @@
 //! Reports the life of an agent's tunnel to the history.
 
 use super::AgentConnection;
-use crate::event::Event;
-use crate::history::{Agent, Cause, TunnelChange};
-use crate::reason::Reason;
+use crate::basics::reason::Reason;
+use crate::cluster::history::{Agent, Cause, TunnelChange};
+use crate::interface::event::Event;
 use crate::server::worker::history::Report;
 
 impl AgentConnection {

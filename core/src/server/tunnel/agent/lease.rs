@@ -1,13 +1,13 @@
 //! Binds the lifetime of an agent's tunnel to its token (`spec/tokens.md`).
 
 use super::{AgentConnection, Stage, Waiting};
-use crate::auth::{Revocation, Revoked, Token};
-use crate::history::{Cause, TunnelChange};
-use crate::host::Port;
-use crate::reason::Reason;
+use crate::access::auth::{Revocation, Revoked, Token};
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::history::{Cause, TunnelChange};
+use crate::interface::host::Port;
 use crate::routing::EndpointId;
 use crate::server::access::{Access, Due, Lease};
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::string::String;
 

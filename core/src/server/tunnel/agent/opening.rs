@@ -3,24 +3,24 @@
 use super::{
     AgentConnection, Registration, ReportedState, ServerHandshake, ShortcutKind, Stage, Waiting,
 };
-use crate::answer;
-use crate::auth::Token;
-use crate::head::ResponseHead;
-use crate::history::Cause;
-use crate::host::Port;
-use crate::http1::server as http1;
-use crate::management::owner;
-use crate::note::Note;
-use crate::outbox::Outbox;
-use crate::quotas::{Owner, Quota};
-use crate::reason::Reason;
+use crate::access::auth::Token;
+use crate::access::quotas::{Owner, Quota};
+use crate::basics::outbox::Outbox;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::history::Cause;
+use crate::cluster::management::owner;
+use crate::interface::host::Port;
+use crate::interface::note::Note;
+use crate::protocols::head::ResponseHead;
+use crate::protocols::http1::server as http1;
+use crate::protocols::tcp;
+use crate::proxy::answer;
 use crate::server::access::Lease;
 use crate::server::check::Check;
 use crate::server::connection::{Action, Admitted};
 use crate::server::shortcuts;
 use crate::server::tunnel::handshake;
-use crate::tcp;
-use crate::time::Instant;
 use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::ToString as _;
