@@ -57,8 +57,9 @@ macro_rules! object {
     }) => {
         $(#[$doc])*
         #[derive(Serialize, Deserialize, Debug)]
-        pub(crate) struct $name {
-            $(pub(crate) $field: $kind,)+
+        #[expect(missing_docs, reason = "`spec/admin.md` describes the fields")]
+        pub struct $name {
+            $(pub $field: $kind,)+
         }
 
         impl From<$of> for $name {

@@ -1,9 +1,11 @@
 //! Renders the responses of the admin port: the dashboard, the JSON status API and the metrics.
 
-pub(crate) mod json;
+pub mod json;
 pub(crate) mod metrics;
 mod page;
-pub(crate) mod receipt;
+pub mod receipt;
+
+pub use page::{BASE_STYLE, FORMAT_SCRIPT};
 
 use bytes::Bytes;
 use pico_core::internal::server::Details;

@@ -4,6 +4,12 @@ use std::sync::LazyLock;
 
 pub(super) const HOME: &str = include_str!("page/index.html");
 
+/// The styles that the inspector shares with the dashboard.
+pub const BASE_STYLE: &str = include_str!("page/base.css");
+
+/// The JavaScript module for formatting, which the inspector shares with the dashboard.
+pub const FORMAT_SCRIPT: &str = include_str!("page/format.js");
+
 pub(super) const STYLE: &str =
     concat!(include_str!("page/base.css"), include_str!("page/dashboard.css"));
 
@@ -11,7 +17,7 @@ pub(super) const STYLE: &str =
 /// so their top-level names must be unique and imports cannot be renamed.
 const MODULES: [&str; 23] = [
     include_str!("page/dom.js"),
-    include_str!("page/format.js"),
+    FORMAT_SCRIPT,
     include_str!("page/router.js"),
     include_str!("page/api.js"),
     include_str!("page/components.js"),

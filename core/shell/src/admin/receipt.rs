@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 /// The response to a revoke or disconnect request.
 #[derive(Serialize, Deserialize, Debug)]
-pub(crate) struct Ended {
+pub struct Ended {
     #[serde(flatten)]
     pub(crate) revocation: Revocation,
     /// The number of this node's tunnels that the revocation closes.
@@ -21,7 +21,7 @@ pub(crate) struct Ended {
 
 /// The response to a request that removes revocations.
 #[derive(Serialize, Deserialize, Debug)]
-pub(crate) struct Removed {
+pub struct Removed {
     pub(crate) removed: Vec<Revocation>,
     #[serde(flatten)]
     pub(crate) extent: Extent,
@@ -29,11 +29,14 @@ pub(crate) struct Removed {
 
 /// How far a change to the revocations extends.
 #[derive(Serialize, Deserialize, Debug)]
-pub(crate) struct Extent {
+pub struct Extent {
     pub(crate) stored: bool,
-    pub(crate) open_ports: Vec<String>,
-    pub(crate) older_nodes: usize,
-    pub(crate) warnings: Vec<String>,
+    /// The ports that require no token, where the change has no effect.
+    pub open_ports: Vec<String>,
+    /// The number of nodes that are too old to apply the whole change.
+    pub older_nodes: usize,
+    /// The limitations of the change, as sentences.
+    pub warnings: Vec<String>,
 }
 
 impl Ended {

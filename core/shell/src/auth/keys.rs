@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 use std::collections::{BTreeSet, HashSet};
 
 /// The claims of a JWT.
-pub(crate) type Claims = Map<String, Value>;
+pub type Claims = Map<String, Value>;
 
 /// The start of the error for a well-formed JWKS whose keys are all unusable.
 pub(super) const NO_SIGNING_KEY: &str =
@@ -16,7 +16,7 @@ pub(super) const NO_SIGNING_KEY: &str =
 
 /// A set of keys that may have signed a token.
 #[derive(Clone, Default)]
-pub(crate) struct KeySet {
+pub struct KeySet {
     keys: Vec<Key>,
     /// Why the first few unusable keys of a JWKS were skipped.
     pub(super) skipped: Vec<String>,
@@ -155,7 +155,7 @@ impl Key {
 }
 
 /// Removes a UTF-8 byte order mark, which Windows tools write and JSON parsers reject.
-pub(crate) fn without_bom(text: &[u8]) -> &[u8] {
+pub fn without_bom(text: &[u8]) -> &[u8] {
     text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text)
 }
 

@@ -14,13 +14,13 @@ mod rule_index;
 mod rule_keys;
 mod rules;
 mod source;
-pub(crate) mod token;
-pub(crate) mod verifier;
+pub mod token;
+pub mod verifier;
 
 pub(crate) use fetch::{Fetch, fetcher};
-pub(crate) use keys::{Claims, KeySet, without_bom};
-pub(crate) use policy::{Refusal, date, has_audience, token_expiry};
-pub(crate) use revocations::{issue_time, token_id};
+pub use keys::{Claims, KeySet, without_bom};
+pub use policy::{Refusal, date, has_audience, token_expiry};
+pub use revocations::{issue_time, token_id};
 pub(crate) use rules::check as check_url;
 pub use token::sign;
 pub use verifier::Timer;
@@ -165,11 +165,11 @@ impl fmt::Debug for AuthPort {
 }
 
 /// A rule's name and its verdict on a token.
-pub(crate) type RuleVerdict = (String, Result<Grant, Refusal>);
+pub type RuleVerdict = (String, Result<Grant, Refusal>);
 
 /// Evaluates a token at time `now` against each rule for its issuer in a rules file. Fails if the
 /// file is invalid or the token is not a JWT.
-pub(crate) fn explain<P: Platform>(
+pub fn explain<P: Platform>(
     rules: &Path,
     token: &str,
     now: u64,

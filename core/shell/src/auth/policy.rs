@@ -47,7 +47,7 @@ impl Occasion {
 
 /// The reason why a token is refused.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum Refusal {
+pub enum Refusal {
     /// The token is not a signed JWT.
     #[error("the token is not a signed JWT")]
     Malformed,
@@ -317,7 +317,7 @@ pub(super) fn own(claims: &Claims, audience: &str, occasion: Occasion) -> Result
 }
 
 /// Returns whether the token's `aud` claim is or contains `audience`.
-pub(crate) fn has_audience(claims: &Claims, audience: &str) -> bool {
+pub fn has_audience(claims: &Claims, audience: &str) -> bool {
     match claims.get("aud") {
         Some(Value::String(one)) => one == audience,
         Some(Value::Array(all)) => all.iter().any(|one| one.as_str() == Some(audience)),
@@ -368,14 +368,14 @@ fn warning_period(claims: &Claims, ends: u64, now: u64) -> u64 {
 
 /// Returns a token's expiry time and the time to start warning about it, without verifying the
 /// signature.
-pub(crate) fn token_expiry(token: &str, now: u64) -> Option<(u64, u64)> {
+pub fn token_expiry(token: &str, now: u64) -> Option<(u64, u64)> {
     let claims = token::claims(token)?;
     let ends = date(&claims, "exp")?;
     Some((ends, ends.saturating_sub(warning_period(&claims, ends, now))))
 }
 
 /// Reads a `NumericDate` claim as Unix seconds, discarding any fraction.
-pub(crate) fn date(claims: &Claims, name: &str) -> Option<u64> {
+pub fn date(claims: &Claims, name: &str) -> Option<u64> {
     let value = claims.get(name)?;
     let fraction = || Duration::try_from_secs_f64(value.as_f64()?).ok().map(|date| date.as_secs());
     value.as_u64().or_else(fraction)

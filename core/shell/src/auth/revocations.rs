@@ -40,7 +40,7 @@ pub(super) fn identifier(claims: &Claims, claim: &'static str) -> Result<Option<
 }
 
 /// Returns the ID under which a token is revoked: its `jti`, or else its [`fingerprint`].
-pub(crate) fn token_id(claims: &Claims, token: &[u8]) -> String {
+pub fn token_id(claims: &Claims, token: &[u8]) -> String {
     identifier(claims, "jti").ok().flatten().unwrap_or_else(|| fingerprint(token))
 }
 
@@ -54,7 +54,7 @@ fn fingerprint(token: &[u8]) -> String {
 
 /// Returns the token's issue time (`iat`) in Unix seconds. Some issuers mistakenly use
 /// milliseconds or smaller units.
-pub(crate) fn issue_time(claims: &Claims) -> Option<u64> {
+pub fn issue_time(claims: &Claims) -> Option<u64> {
     let in_larger_units = |time: &u64| Some(time / 1_000);
     std::iter::successors(date(claims, "iat"), in_larger_units).find(|time| *time < SECONDS_END)
 }

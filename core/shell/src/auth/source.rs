@@ -21,7 +21,7 @@ pub(super) enum Keys {
 }
 
 /// A reloadable set of an issuer's keys.
-pub(crate) struct Source {
+pub struct Source {
     pub(super) at: Location,
     state: Mutex<State>,
     /// Every token that waits for a fetch holds a clone, so the reference count is their number.

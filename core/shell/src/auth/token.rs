@@ -12,15 +12,15 @@ use pico_core::routing::EndpointId;
 use serde_json::Value;
 
 /// The names of the ports that accept tokens.
-pub(crate) const PORTS: [&str; 3] = ["upstream", "proxy", ADMIN];
+pub const PORTS: [&str; 3] = ["upstream", "proxy", ADMIN];
 /// The name of the admin port, whose tokens do not list endpoints.
-pub(crate) const ADMIN: &str = "admin";
+pub const ADMIN: &str = "admin";
 /// What a read-only admin token has in its audience in place of [`ADMIN`]. Nodes that predate
 /// scopes would ignore a new claim, but they refuse another audience.
-pub(crate) const ADMIN_READ: &str = "admin-read";
+pub const ADMIN_READ: &str = "admin-read";
 
 /// Returns the audience (`aud`) that tokens for `port` must have.
-pub(crate) fn audience(port: &str) -> String {
+pub fn audience(port: &str) -> String {
     format!("pico-{port}")
 }
 
@@ -30,13 +30,13 @@ pub fn sign(key: &Key, claims: &Value) -> jsonwebtoken::errors::Result<String> {
 }
 
 /// Decodes a JWT's claims without verifying its signature.
-pub(crate) fn claims(token: &str) -> Option<Claims> {
+pub fn claims(token: &str) -> Option<Claims> {
     decode_header(token).ok()?;
     jsonwebtoken::dangerous::insecure_decode_claims(token).ok()
 }
 
 /// Returns the index of the key that signed the token.
-pub(crate) fn signer(keys: &[Key], token: &str) -> Option<usize> {
+pub fn signer(keys: &[Key], token: &str) -> Option<usize> {
     let header = decode_header(token).ok()?;
     let signs =
         |key: &Key| KeySet::own(&[*key].into_iter().collect()).verify(&header, token.as_bytes());
@@ -45,7 +45,7 @@ pub(crate) fn signer(keys: &[Key], token: &str) -> Option<usize> {
 
 /// Explains why the upstream port would refuse this token for `endpoint`, judging only by the
 /// token's claims. Returns `None` if they show no problem.
-pub(crate) fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
+pub fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
     let Some(claims) = claims(token) else {
         return Some("the token is not a JWT (create one with pico token create)".into());
     };
@@ -79,7 +79,7 @@ pub(crate) fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> 
 
 /// Explains why no port would accept a cluster-signed token with these claims. Returns `None` if
 /// some port would accept it.
-pub(crate) fn rejection_reason(claims: &Claims, now: u64) -> Option<String> {
+pub fn rejection_reason(claims: &Claims, now: u64) -> Option<String> {
     let mut flaw = None;
     for port in PORTS {
         match policy::own(claims, &audience(port), policy::Occasion::first(now)) {

@@ -16,19 +16,19 @@ mod routes;
 mod tcp;
 
 use access::ServiceAccess;
-pub(crate) use folder::Folder;
+pub use folder::Folder;
 use forwarding::Forwarding;
-pub(crate) use gates::Gates;
+pub use gates::Gates;
 use health_check::ServiceHealth;
 use host_header::host_header_of;
 use http_version::HttpVersion;
 use in_process::InProcessServices;
 use inspector::InspectorSettings;
-pub(crate) use keys::KEYS;
+pub use keys::KEYS;
 use profiles::show_proxy;
 use routes::Routes;
 use tcp::TcpListeners;
-pub(crate) use tcp::{tcp_endpoint, tcp_listener};
+pub use tcp::{tcp_endpoint, tcp_listener};
 
 use super::empty::CONFIG;
 use super::layers::Sources;
@@ -67,13 +67,15 @@ pub struct Agent {
     /// The number of worker threads among which the listeners are divided.
     pub workers: u16,
     /// The optional access log file and its format.
-    pub(crate) access_log: AccessLog,
+    #[doc(hidden)]
+    pub access_log: AccessLog,
     /// How long an HTTP/2 service may ignore a liveness probe before its gRPC streams fail.
     pub(crate) unresponsive_timeout: Duration,
     /// How long a TCP connection may be suspended.
     resume_timeout: Duration,
     /// The file from which the token is read, if any.
-    pub(crate) token_file: Option<PathBuf>,
+    #[doc(hidden)]
+    pub token_file: Option<PathBuf>,
     /// TLS and proxy settings for outbound connections. Each `Wire::Profile` is an index into
     /// this list.
     pub(crate) profiles: Vec<DialProfile>,
@@ -83,7 +85,8 @@ pub struct Agent {
     supplied_tls: SuppliedTls,
     proxy_url: ProxyUrl,
     /// Whether the agent connects to the server directly or through an HTTP proxy.
-    pub(crate) proxy: ProxyChoice,
+    #[doc(hidden)]
+    pub proxy: ProxyChoice,
     /// Default TLS settings for `https://` services. A listener can override them.
     service_tls: ClientTls,
     /// Default HTTP version for services. A listener can override it.
@@ -97,18 +100,24 @@ pub struct Agent {
     /// The address of the admin port, if the agent has one.
     pub(crate) admin: Option<AdminAddress>,
     /// The settings of the request inspector, which only the command line runs.
-    pub(crate) inspector: InspectorSettings,
+    #[doc(hidden)]
+    pub inspector: InspectorSettings,
     /// Default access rules for services. A listener can override them.
     access: ServiceAccess,
-    pub(crate) gates: Gates,
+    #[doc(hidden)]
+    pub gates: Gates,
     /// Whether the agent reports who can reach its listeners, for the screen.
-    pub(crate) report_access: bool,
+    #[doc(hidden)]
+    pub report_access: bool,
     /// Whether a password takes precedence among the agents of an endpoint, as for `pico http`.
-    pub(crate) password_wins: bool,
+    #[doc(hidden)]
+    pub password_wins: bool,
     /// Whether the agent reports settings that do not suit a service.
-    pub(crate) diagnose_services: bool,
+    #[doc(hidden)]
+    pub diagnose_services: bool,
     /// Whether the agent distinguishes a gateway's 401 or 403 from a node's in its events.
-    pub(crate) report_gateways: bool,
+    #[doc(hidden)]
+    pub report_gateways: bool,
     /// The instance ID, if several agents of one process are to be listed as one.
     pub(crate) instance: Option<u64>,
     /// Which listeners serve TCP, and their options.
@@ -128,12 +137,13 @@ pub struct Agent {
     /// mistakes.
     warnings: Vec<String>,
     /// The user's profile, if it supplies the server.
-    pub(crate) login: Option<ProfileInUse>,
+    #[doc(hidden)]
+    pub login: Option<ProfileInUse>,
 }
 
 /// The value of `admin.bind-addr`.
 #[derive(Clone, Debug)]
-pub(crate) struct AdminAddress {
+pub struct AdminAddress {
     pub(crate) address: SocketAddr,
     /// The host name, if the address was given as one.
     pub(crate) name: Option<String>,
@@ -141,9 +151,9 @@ pub(crate) struct AdminAddress {
 
 /// Settings for the access log file.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct AccessLog {
-    pub(crate) file: Option<PathBuf>,
-    pub(crate) json: bool,
+pub struct AccessLog {
+    pub file: Option<PathBuf>,
+    pub json: bool,
 }
 
 impl Agent {
@@ -158,7 +168,8 @@ impl Agent {
     /// increasing precedence. Also returns the effective value of each key.
     ///
     /// If `runnable` is set, the file must define at least one listener.
-    pub(crate) fn load(sources: Sources, runnable: bool) -> Result<(Self, Vec<Setting>), Refusal> {
+    #[doc(hidden)]
+    pub fn load(sources: Sources, runnable: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut agent, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut agent, sources, &mut errors);
         if let (true, None, Some(file)) = (runnable, &layers.listed, &layers.file) {
@@ -196,11 +207,8 @@ impl Agent {
     }
 
     /// Replaces all listeners with `listener`. `tls` is true if its service uses TLS.
-    pub(crate) fn set_only_listener(
-        &mut self,
-        listener: Listener,
-        tls: bool,
-    ) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn set_only_listener(&mut self, listener: Listener, tls: bool) -> Result<(), Refusal> {
         self.clear_listeners();
         if self.http_version == HttpVersion::Tcp {
             return Err(Refusal("service.protocol: use pico agent tcp for a TCP service".into()));
@@ -248,7 +256,8 @@ impl Agent {
     }
 
     /// Returns the options of the agent's state machine.
-    pub(crate) fn options(&self) -> Options {
+    #[doc(hidden)]
+    pub fn options(&self) -> Options {
         let mut options = Options::from(self.settings.clone());
         options.unresponsive_timeout = self.unresponsive_timeout;
         options.resume_timeout = self.resume_timeout;
@@ -270,7 +279,8 @@ impl Agent {
     }
 
     /// Returns the warnings that the agent logs at startup and that `pico config` prints.
-    pub(crate) fn warnings(&self) -> Vec<Warning> {
+    #[doc(hidden)]
+    pub fn warnings(&self) -> Vec<Warning> {
         let mut all: Vec<_> = self.warnings.iter().cloned().map(Warning::Setting).collect();
         let listeners = self.settings.listeners.iter().map(|listener| &listener.service);
         let routes = self.routes.iter().map(|route| (&route.backend.service, &route.backend.wire));
@@ -287,7 +297,8 @@ impl Agent {
 
     /// Returns the file of CAs that are trusted for the server in addition to the system's root
     /// CAs.
-    pub(crate) fn root_cas(&self) -> Option<&Path> {
+    #[doc(hidden)]
+    pub fn root_cas(&self) -> Option<&Path> {
         self.tls.root_cas.as_deref()
     }
 
@@ -378,13 +389,13 @@ impl Default for Agent {
 }
 
 /// Reads the agent's current token from `file`.
-pub(crate) fn read_token(file: &Path) -> Result<String, String> {
+pub fn read_token(file: &Path) -> Result<String, String> {
     secret::token("connect.token-file", file)
 }
 
 /// Builds a listener from the `ENDPOINT` and `SERVICE` arguments. `addr` is a port, `host:port` or
 /// a URL. The flag in the result is true if the service uses TLS.
-pub(crate) fn listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
+pub fn listener(endpoint: &str, addr: &str) -> Result<(Listener, bool), Refusal> {
     let service = service(addr).map_err(|why| Folder::suggest(addr, why));
     let (endpoint, (service, tls)) = arguments(endpoint_id(endpoint), service)?;
     Ok((Listener { endpoint, service, host_header: HostHeader::Keep }, tls))

@@ -11,15 +11,15 @@ use std::time::Duration;
 
 /// The configuration of a local test cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct Cluster {
+pub struct Cluster {
     /// The number of nodes.
-    pub(crate) nodes: usize,
+    pub nodes: usize,
     /// The load balancer's listen address for clients.
-    pub(crate) proxy: SocketAddr,
+    pub proxy: SocketAddr,
     /// The load balancer's listen address for agents.
-    pub(crate) upstream: SocketAddr,
+    pub upstream: SocketAddr,
     /// How long a draining node keeps serving new requests.
-    pub(crate) drain_delay: Duration,
+    pub drain_delay: Duration,
     /// An optional configuration file that is passed to every node.
     pub(crate) server_config: Option<PathBuf>,
 }
@@ -28,7 +28,7 @@ impl Cluster {
     /// Loads the cluster configuration from the defaults, the file, the environment and the flags,
     /// in increasing precedence. Also returns the effective value of each key. Warnings go to
     /// standard error.
-    pub(crate) fn load(matches: &ArgMatches) -> Result<(Self, Vec<Setting>), Refusal> {
+    pub fn load(matches: &ArgMatches) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut cluster, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut cluster, KEYS.sources(matches), &mut errors);
         layers.locate(&mut errors);
@@ -41,7 +41,7 @@ impl Cluster {
     }
 
     /// Returns the nodes' configuration file. Without one, they would read `pico.yaml`.
-    pub(crate) fn node_file(&self) -> &Path {
+    pub fn node_file(&self) -> &Path {
         self.server_config.as_deref().unwrap_or(Path::new("/dev/null"))
     }
 
@@ -71,7 +71,7 @@ impl Default for Cluster {
 }
 
 /// All configuration keys of `pico cluster`.
-pub(crate) static KEYS: Keys<Cluster> = Keys {
+pub static KEYS: Keys<Cluster> = Keys {
     groups: &[("Local cluster", LOCAL_CLUSTER)],
     common: &[],
     secret: &[],

@@ -74,7 +74,7 @@ impl<S> Key<S> {
 
 impl<S> Keys<S> {
     /// Returns `--config`, a flag for each key, and hidden flags for the unsupported keys.
-    pub(crate) fn arguments(&self) -> Vec<Arg> {
+    pub fn arguments(&self) -> Vec<Arg> {
         let file = Arg::new(CONFIG)
             .long(CONFIG)
             .env("PICO_CONFIG")
@@ -90,7 +90,7 @@ impl<S> Keys<S> {
     }
 
     /// Returns a flag for each key, under its topic heading.
-    pub(crate) fn flags(&self) -> impl Iterator<Item = Arg> {
+    pub fn flags(&self) -> impl Iterator<Item = Arg> {
         let has_summary = !self.common.is_empty();
         self.topics().into_iter().flat_map(move |(heading, keys)| {
             let flags = keys.into_iter().flat_map(Key::flags);
@@ -102,7 +102,7 @@ impl<S> Keys<S> {
     ///
     /// The section is formatted here because clap would print a heading for every topic, which
     /// does not fit on one screen.
-    pub(crate) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         let rows = self.common.iter().filter_map(|(name, summary)| {
             let key = self.find(name)?;
             Some((format!("--{name} <{}>", key.placeholder()), key.with_default(summary)))
@@ -120,7 +120,7 @@ impl<S> Keys<S> {
     }
 
     /// Collects the configuration file, flags and environment variables of a command.
-    pub(crate) fn sources(&self, matches: &ArgMatches) -> Sources {
+    pub fn sources(&self, matches: &ArgMatches) -> Sources {
         let mut sources = self.overrides(matches);
         let named = matches.get_one::<String>(CONFIG).map(|path| trim_value(path));
         let variable_only = matches.value_source(CONFIG) == Some(ValueSource::EnvVariable);
@@ -142,7 +142,7 @@ impl<S> Keys<S> {
 
     /// Reads the settings from flags and environment variables, for commands without a
     /// configuration file. Warnings go to standard error.
-    pub(crate) fn read(&self, matches: &ArgMatches) -> Result<S, Refusal>
+    pub fn read(&self, matches: &ArgMatches) -> Result<S, Refusal>
     where
         S: Default,
     {
@@ -179,22 +179,22 @@ impl<S> Keys<S> {
 
 impl Selection {
     /// The name of the flag that selects a profile.
-    pub(crate) const FLAG: &str = "profile";
+    pub const FLAG: &str = "profile";
 
     /// Defines that flag.
-    pub(crate) fn argument() -> Arg {
+    pub fn argument() -> Arg {
         let help = "Use this profile instead of the current one [env: PICO_PROFILE]";
         Arg::new(Self::FLAG).long(Self::FLAG).value_name("NAME").help(help)
     }
 
     /// Returns the profile that the flag or the environment selects.
-    pub(crate) fn of(matches: &ArgMatches) -> Self {
+    pub fn of(matches: &ArgMatches) -> Self {
         let name = matches.get_one::<String>(Self::FLAG).cloned();
         name.map_or_else(Self::of_environment, Self::Flag)
     }
 
     /// Returns the profile that the environment selects.
-    pub(crate) fn of_environment() -> Self {
+    pub fn of_environment() -> Self {
         let name = std::env::var("PICO_PROFILE").ok().filter(|name| !name.is_empty());
         name.map_or(Self::Current, Self::Variable)
     }

@@ -29,20 +29,25 @@ use std::time::Duration;
 
 /// The configuration of `pico forward`.
 #[derive(Clone, Debug)]
-pub(crate) struct Forward {
-    pub(crate) logs: Logs,
+pub struct Forward {
+    /// The log format and levels.
+    pub logs: Logs,
     pub(crate) limits: Limits,
-    pub(crate) server: Server,
-    pub(crate) token: Option<String>,
-    pub(crate) token_file: Option<PathBuf>,
+    /// The server to connect to.
+    pub server: Server,
+    /// The token to present.
+    pub token: Option<String>,
+    /// The file that contains the token.
+    pub token_file: Option<PathBuf>,
     /// Each endpoint with the local addresses to listen on.
-    pub(crate) listeners: Vec<(EndpointId, Vec<SocketAddr>)>,
+    pub listeners: Vec<(EndpointId, Vec<SocketAddr>)>,
     /// The transport to the server, unless it is plain TCP.
     pub(crate) profile: Option<DialProfile>,
     pub(crate) proxy: ProxyChoice,
-    pub(crate) warnings: Vec<Warning>,
+    /// The problems that do not prevent a start.
+    pub warnings: Vec<Warning>,
     /// The user's profile, if it supplies the server.
-    pub(crate) login: Option<ProfileInUse>,
+    pub login: Option<ProfileInUse>,
     /// Whether the connection to the server uses TLS.
     pub(crate) secure: bool,
     tls: ClientTls,
@@ -55,7 +60,7 @@ pub(crate) struct Forward {
 impl Forward {
     /// Loads the configuration from the defaults, the file, the environment and the flags, in
     /// increasing precedence. Also returns the effective value of each key.
-    pub(crate) fn load(sources: Sources) -> Result<(Self, Vec<Setting>), Refusal> {
+    pub fn load(sources: Sources) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut forward, mut errors) = (Self::default(), ConfigErrors::default());
         let layers = KEYS.load(&mut forward, sources, &mut errors);
         for item in &layers.listeners {
@@ -118,7 +123,7 @@ impl Forward {
     }
 
     /// Returns the server's address as messages show it.
-    pub(crate) fn server_name(&self) -> String {
+    pub fn server_name(&self) -> String {
         format_host_port(&self.server.host, self.server.port)
     }
 
@@ -188,7 +193,7 @@ impl Default for Forward {
 }
 
 /// Parses `[HOST:]PORT` like `ssh -L`. Returns at least one address, with IPv4 addresses first.
-pub(crate) fn local_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
+pub fn local_addresses(text: &str) -> Result<Vec<SocketAddr>, String> {
     if let Ok(address) = text.parse() {
         return Ok(vec![address]);
     }
@@ -238,7 +243,7 @@ const PROFILE: Wire = Wire::Profile(0);
 const PROXY_URL: &str = "proxy-url";
 
 /// All configuration keys of `pico forward`.
-pub(crate) static KEYS: Keys<Forward> = Keys {
+pub static KEYS: Keys<Forward> = Keys {
     groups: &[
         ("Server connection", SERVER),
         ("Server TLS", client_tls!("tls", tls)),

@@ -32,7 +32,7 @@ pub(crate) struct Key<S> {
 type Set<S> = fn(&mut S, &str) -> Result<(), String>;
 
 /// All configuration keys of one command, such as `pico server`.
-pub(crate) struct Keys<S: 'static> {
+pub struct Keys<S: 'static> {
     /// The keys, in groups under a topic heading. `--help` and the reference merge groups that have
     /// the same heading. `pico config show` lists the keys in the order given here.
     pub(super) groups: &'static [(&'static str, &'static [Key<S>])],
@@ -131,11 +131,11 @@ impl<S> Keys<S> {
     }
 
     /// Iterates over the names of all keys.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.rows().map(|key| key.name)
     }
 
-    pub(crate) fn is_secret(&self, name: &str) -> bool {
+    pub fn is_secret(&self, name: &str) -> bool {
         self.secret.contains(&name)
     }
 }

@@ -13,7 +13,7 @@ use std::path::Path;
 
 /// A command that has its own set of configuration keys.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// `pico server`.
     Server,
     /// `pico agent`.
@@ -27,7 +27,7 @@ pub(crate) enum Kind {
 
 impl Kind {
     /// Every command that has configuration keys.
-    pub(crate) const ALL: &[Self] = &[
+    pub const ALL: &[Self] = &[
         Self::Server,
         Self::Agent,
         Self::Forward,
@@ -36,7 +36,7 @@ impl Kind {
     ];
 
     /// Returns the name of the subcommand.
-    pub(crate) fn name(self) -> &'static str {
+    pub fn name(self) -> &'static str {
         match self {
             Self::Server => "server",
             Self::Agent => "agent",
@@ -47,7 +47,7 @@ impl Kind {
     }
 
     /// Guesses from the keys in a configuration file which command it is for.
-    pub(crate) fn of(file: &str) -> Self {
+    pub fn of(file: &str) -> Self {
         let Ok(document) = yaml::read(Path::new(file)) else { return Self::Server };
         let mut names = document.entries.iter().map(|entry| entry.name.as_str());
         let is_forward = |name: &str| matches!(name, "url" | "token" | "token-file");
@@ -59,7 +59,7 @@ impl Kind {
     }
 
     /// Returns the flags for this command's configuration keys.
-    pub(crate) fn arguments(self) -> Vec<Arg> {
+    pub fn arguments(self) -> Vec<Arg> {
         match self {
             Self::Server => SERVER_KEYS.arguments(),
             Self::Agent => AGENT_KEYS.arguments(),
@@ -70,7 +70,7 @@ impl Kind {
     }
 
     /// Returns the section of `-h` that lists the common keys, or nothing if `-h` lists them all.
-    pub(crate) fn summary(self) -> String {
+    pub fn summary(self) -> String {
         match self {
             Self::Server => SERVER_KEYS.summary(),
             Self::Agent => AGENT_KEYS.summary(),
@@ -85,11 +85,7 @@ impl Kind {
     ///
     /// If `runnable` is set, also checks that the configuration is ready to run: an agent has a
     /// listener, and a server's certificates have not expired.
-    pub(crate) fn settings(
-        self,
-        matches: &ArgMatches,
-        runnable: bool,
-    ) -> Result<Vec<Setting>, Refusal> {
+    pub fn settings(self, matches: &ArgMatches, runnable: bool) -> Result<Vec<Setting>, Refusal> {
         Ok(match self {
             Self::Server => {
                 let (server, settings) = Server::load(server_sources(matches)?, runnable)?;

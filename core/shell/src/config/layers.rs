@@ -15,18 +15,18 @@ use std::path::Path;
 
 /// The effective value of one key, as printed by `pico config show`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Setting {
+pub struct Setting {
     /// The name of the key.
-    pub(crate) key: String,
+    pub key: String,
     /// The value as the user wrote it. Secrets are masked.
-    pub(crate) value: String,
+    pub value: String,
     /// The source of the value: `default`, a file location, an environment variable or a flag.
-    pub(crate) from: String,
+    pub from: String,
 }
 
 /// The inputs from which a configuration is loaded.
 #[derive(Default)]
-pub(crate) struct Sources {
+pub struct Sources {
     /// The path of the configuration file.
     pub(super) file: Option<String>,
     /// The values from flags and environment variables, by key.
@@ -49,19 +49,19 @@ impl Sources {
     }
 
     /// Returns the path of the configuration file.
-    pub(crate) fn path(&self) -> Option<&str> {
+    pub fn path(&self) -> Option<&str> {
         self.file.as_deref()
     }
 
     /// Selects the profile `name` instead of the current one.
-    pub(crate) fn pin_profile(&mut self, name: &str) {
+    pub fn pin_profile(&mut self, name: &str) {
         if !matches!(self.profile, Some(Selection::Flag(_))) {
             self.profile = Some(Selection::Variable(name.into()));
         }
     }
 
     /// Returns sources that consist of only these values, by key.
-    pub(crate) fn values(values: impl IntoIterator<Item = (&'static str, String)>) -> Self {
+    pub fn values(values: impl IntoIterator<Item = (&'static str, String)>) -> Self {
         let overrides = values.into_iter().map(|(key, text)| {
             (key, Assignment { texts: vec![text], from: key.into(), locations: Vec::new() })
         });
@@ -227,7 +227,7 @@ impl<S> Keys<S> {
 
     /// Parses each key on its own, without opening the files that the keys name. Also returns the
     /// effective value of each key.
-    pub(crate) fn parse(&self, sources: Sources) -> Result<(S, Vec<Setting>), Refusal>
+    pub fn parse(&self, sources: Sources) -> Result<(S, Vec<Setting>), Refusal>
     where
         S: Default,
     {
@@ -237,7 +237,7 @@ impl<S> Keys<S> {
     }
 
     /// Checks that `text` is a valid value of the key `name`.
-    pub(crate) fn check_value(&self, name: &str, text: &str) -> Result<(), String>
+    pub fn check_value(&self, name: &str, text: &str) -> Result<(), String>
     where
         S: Default,
     {

@@ -9,7 +9,7 @@ mod auth;
 #[cfg(all(unix, feature = "cli"))]
 mod cluster;
 mod empty;
-pub(crate) mod endpoints;
+pub mod endpoints;
 #[cfg(feature = "cli")]
 mod flags;
 mod forward;
@@ -19,7 +19,7 @@ mod key;
 mod kind;
 mod layers;
 mod listener_item;
-pub(crate) mod private_ca;
+pub mod private_ca;
 mod profile;
 #[cfg(feature = "cli")]
 mod reference;
@@ -31,33 +31,33 @@ mod warning;
 
 pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use agent::Agent;
-pub(crate) use agent::{AdminAddress, Folder, Gates, listener, read_token, tcp_listener};
+pub use agent::{AdminAddress, Folder, Gates, listener, read_token, tcp_listener};
 #[cfg(all(unix, feature = "cli"))]
-pub(crate) use cluster::Cluster;
+pub use cluster::Cluster;
 #[cfg(feature = "cli")]
-pub(crate) use kind::Kind;
-pub(crate) use layers::{Setting, Sources};
-pub(crate) use profile::{
+pub use kind::Kind;
+pub use layers::{Setting, Sources};
+pub use profile::{
     NAME_MAX as PROFILE_NAME_MAX, Profile, ProfileInUse, Profiles, Selection, create_private,
 };
 #[cfg(feature = "cli")]
-pub(crate) use reference::reference;
-pub(crate) use server::Acme;
+pub use reference::reference;
+pub use server::Acme;
 pub use server::Server;
 #[cfg(feature = "cli")]
-pub(crate) use server::discovery::{FILE_NAME, SYSTEM_DIRECTORY, has_server_file, server_sources};
-pub(crate) use value::{count, long_duration, networks, positive, size};
-pub(crate) use warning::Warning;
-pub(crate) use {
+pub use server::discovery::{FILE_NAME, SYSTEM_DIRECTORY, has_server_file, server_sources};
+pub use value::{count, long_duration, networks, positive, size};
+pub use warning::Warning;
+pub use {
     agent::tcp_endpoint,
     forward::{Forward, KEYS as FORWARD_KEYS, local_addresses},
 };
 
-pub(crate) use agent::KEYS as AGENT_KEYS;
+pub use agent::KEYS as AGENT_KEYS;
 #[cfg(all(unix, feature = "cli"))]
-pub(crate) use cluster::KEYS as CLUSTER_KEYS;
-pub(crate) use server::KEYS as SERVER_KEYS;
-pub(crate) use tls::CLIENT_TLS_KEYS;
+pub use cluster::KEYS as CLUSTER_KEYS;
+pub use server::KEYS as SERVER_KEYS;
+pub use tls::CLIENT_TLS_KEYS;
 
 use crate::parse::{invite, yaml};
 use std::collections::BTreeSet;
@@ -108,4 +108,4 @@ impl ConfigErrors {
 }
 
 /// The end of the error message for a key that this version recognizes but does not support.
-pub(crate) const UNAVAILABLE: &str = "is not supported in this version; remove it";
+pub const UNAVAILABLE: &str = "is not supported in this version; remove it";

@@ -7,7 +7,7 @@ use rustls::pki_types::pem::PemObject as _;
 use std::path::Path;
 
 /// Reads the certificates in a PEM file, and ignores any private key in it.
-pub(crate) fn read_certificates(file: &Path) -> Result<Vec<Vec<u8>>, String> {
+pub fn read_certificates(file: &Path) -> Result<Vec<Vec<u8>>, String> {
     let bytes = read(file).map_err(|why| format!("{}: {why}", file.display()))?;
     let all = CertificateDer::pem_slice_iter(&bytes)
         .map(|der| der.ok().filter(|der| x509::public_key(der).is_some()).map(|der| der.to_vec()));
@@ -16,4 +16,4 @@ pub(crate) fn read_certificates(file: &Path) -> Result<Vec<Vec<u8>>, String> {
 }
 
 /// The name of the private CA's file, next to the configuration file.
-pub(crate) const CA_FILE_NAME: &str = "ca.pem";
+pub const CA_FILE_NAME: &str = "ca.pem";

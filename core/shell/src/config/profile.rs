@@ -14,26 +14,27 @@ use std::{env, process};
 
 /// The URLs of one server, and the tokens for them. It has no `Debug`, because tokens are secret.
 #[derive(Clone, PartialEq, Default, Serialize, Deserialize)]
-pub(crate) struct Profile {
+pub struct Profile {
     /// The URL at which agents register.
-    pub(crate) url: String,
+    pub url: String,
     /// The token for `url` and `proxy_url`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) token: Option<String>,
+    pub token: Option<String>,
     /// The URL of the proxy port, if it differs from `url`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) proxy_url: Option<String>,
+    pub proxy_url: Option<String>,
     /// The server's `proxy.public-url`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) public_url: Option<String>,
+    pub public_url: Option<String>,
+    /// The URL of the admin API.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) admin_url: Option<String>,
+    pub admin_url: Option<String>,
     /// The token for `admin_url`.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) admin_token: Option<String>,
+    pub admin_token: Option<String>,
     /// A file of CAs to trust for these URLs. It is stored relative to the profile's directory.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) root_cas: Option<PathBuf>,
+    pub root_cas: Option<PathBuf>,
 }
 
 /// The contents of a profile's file.
@@ -46,13 +47,13 @@ struct Stored {
 
 /// The directory of profiles. Every change replaces one file atomically, so concurrent commands
 /// need no lock.
-pub(crate) struct Profiles {
+pub struct Profiles {
     directory: PathBuf,
 }
 
 /// The profile that a command line asks for.
 #[derive(Clone)]
-pub(crate) enum Selection {
+pub enum Selection {
     /// The current profile, if there is one.
     Current,
     /// The profile in `PICO_PROFILE`.
@@ -63,23 +64,25 @@ pub(crate) enum Selection {
 
 /// The profile from which a command took its URL.
 #[derive(Clone, Debug)]
-pub(crate) struct ProfileInUse {
-    pub(crate) name: String,
-    pub(crate) url: String,
+pub struct ProfileInUse {
+    /// The profile's name.
+    pub name: String,
+    /// The URL to which agents connect.
+    pub url: String,
     /// The URL at which clients connect.
-    pub(crate) proxy_url: String,
+    pub proxy_url: String,
 }
 
 impl Profile {
     /// Returns the URL at which clients connect.
-    pub(crate) fn proxy_url(&self) -> &str {
+    pub fn proxy_url(&self) -> &str {
         self.proxy_url.as_ref().unwrap_or(&self.url)
     }
 }
 
 impl Profiles {
     /// Locates the profiles in the user's configuration directory, which may not exist yet.
-    pub(crate) fn of_user() -> Result<Self, String> {
+    pub fn of_user() -> Result<Self, String> {
         let variable = |name| env::var_os(name).filter(|it| !it.is_empty()).map(PathBuf::from);
         let base = variable(if cfg!(windows) { "APPDATA" } else { "XDG_CONFIG_HOME" });
         let base = base.or_else(|| Some(variable("HOME")?.join(".config")));
@@ -92,7 +95,7 @@ impl Profiles {
 
     /// Creates or replaces a profile. `root_cas` has the CAs to trust, in PEM. Returns the path of
     /// the profile's file.
-    pub(crate) fn save(
+    pub fn save(
         &self,
         name: &str,
         profile: &Profile,
@@ -110,13 +113,13 @@ impl Profiles {
     }
 
     /// Makes an existing profile the current one.
-    pub(crate) fn set_current(&self, name: &str) -> Result<(), String> {
+    pub fn set_current(&self, name: &str) -> Result<(), String> {
         write(&self.directory.join(CURRENT), &format!("{name}\n"))
     }
 
     /// Deletes a profile, even if it is damaged. No other profile becomes current in its place,
     /// because the next command would then expose a service on another server.
-    pub(crate) fn remove(&self, name: &str) -> Result<(), String> {
+    pub fn remove(&self, name: &str) -> Result<(), String> {
         let file = self.existing(name)?;
         if self.current().as_deref() == Some(name) {
             remove(&self.directory.join(CURRENT))?;
@@ -125,13 +128,13 @@ impl Profiles {
     }
 
     /// Returns the name of the current profile, if it exists.
-    pub(crate) fn current(&self) -> Option<String> {
+    pub fn current(&self) -> Option<String> {
         let name = secret::read_secret_line(CURRENT, &self.directory.join(CURRENT)).ok();
         name.filter(|name| self.existing(name).is_ok())
     }
 
     /// Returns the names of all profiles, in order.
-    pub(crate) fn names(&self) -> Vec<String> {
+    pub fn names(&self) -> Vec<String> {
         let entries = fs::read_dir(&self.directory).into_iter().flatten().flatten();
         let names = entries.filter_map(|entry| {
             let name = entry.file_name().to_str()?.strip_suffix(JSON)?.to_owned();
@@ -143,7 +146,7 @@ impl Profiles {
     }
 
     /// Reads a profile. Errors never quote the file, which contains tokens.
-    pub(crate) fn load(&self, name: &str) -> Result<Profile, String> {
+    pub fn load(&self, name: &str) -> Result<Profile, String> {
         let file = self.existing(name)?;
         let text = secret::read(&format!("profile {name}"), &file)?;
         let damaged = || {
@@ -172,7 +175,7 @@ impl Profiles {
 
 impl Selection {
     /// Loads the selected profile with its name. Returns `None` if the user is not logged in.
-    pub(crate) fn load(&self) -> Result<Option<(String, Profile)>, String> {
+    pub fn load(&self) -> Result<Option<(String, Profile)>, String> {
         let name = match self {
             Self::Current => Profiles::of_user().ok().and_then(|all| all.current()),
             Self::Variable(name) | Self::Flag(name) => Some(name.clone()),
@@ -323,7 +326,7 @@ fn check_name(name: &str) -> Result<(), String> {
 }
 
 /// Creates a file that must not exist yet, and that only its owner can read.
-pub(crate) fn create_private(file: &Path) -> io::Result<File> {
+pub fn create_private(file: &Path) -> io::Result<File> {
     private::create(file)
 }
 
@@ -357,5 +360,6 @@ const VERSION: u64 = 1;
 const CURRENT: &str = "current";
 const JSON: &str = ".json";
 const PEM: &str = ".pem";
-pub(crate) const NAME_MAX: usize = 128;
+/// The maximum length of a profile's name, in bytes.
+pub const NAME_MAX: usize = 128;
 const AGENT_PREFIX: &str = "connect.";

@@ -5,7 +5,7 @@ use super::{AGENT_KEYS, FORWARD_KEYS, SERVER_KEYS};
 use std::fmt::Write as _;
 
 /// Returns the configuration reference as Markdown.
-pub(crate) fn reference() -> String {
+pub fn reference() -> String {
     let mut page = INTRODUCTION.to_owned();
     section(&mut page, "pico server", &SERVER_KEYS);
     section(&mut page, "pico agent", &AGENT_KEYS);

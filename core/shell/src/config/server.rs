@@ -14,9 +14,9 @@ mod proxies;
 mod quotas;
 mod warnings;
 
-pub(crate) use acme::Acme;
+pub use acme::Acme;
 pub(crate) use fixed_ports::FixedPort;
-pub(crate) use keys::KEYS;
+pub use keys::KEYS;
 
 use super::auth::Auth;
 use super::layers::Sources;
@@ -86,15 +86,18 @@ pub struct Server {
     tls: Tls,
     acme_keys: acme::Unchecked,
     /// The settings for automatic certificates, if they are enabled.
-    pub(crate) acme: Option<Acme>,
-    pub(crate) proxy_protocol: ProxyProtocol,
+    #[doc(hidden)]
+    pub acme: Option<Acme>,
+    #[doc(hidden)]
+    pub proxy_protocol: ProxyProtocol,
     pub(crate) fixed_ports: Vec<FixedPort>,
     /// Warnings about values that were accepted but are probably mistakes.
     doubtful: Vec<String>,
     auth: Auth,
     login_keys: login::Unchecked,
     /// The provider for browser login.
-    pub(crate) login: Option<Arc<Provider>>,
+    #[doc(hidden)]
+    pub login: Option<Arc<Provider>>,
     /// Where the private CA for invites is, if there is one.
     pub(crate) ca_file: Option<PathBuf>,
     /// The directory in which the node keeps its records.
@@ -136,10 +139,8 @@ impl Server {
     /// in increasing precedence. Also returns the effective value of each key.
     ///
     /// If `reject_expired` is set, expired certificates are errors. Otherwise the node serves them.
-    pub(crate) fn load(
-        sources: Sources,
-        reject_expired: bool,
-    ) -> Result<(Self, Vec<Setting>), Refusal> {
+    #[doc(hidden)]
+    pub fn load(sources: Sources, reject_expired: bool) -> Result<(Self, Vec<Setting>), Refusal> {
         let (mut server, mut errors) = (Self::default(), ConfigErrors::default());
         server.ca_file = sources.path().map(|file| Path::new(file).with_file_name(CA_FILE_NAME));
         let layers = KEYS.load(&mut server, sources, &mut errors);
@@ -155,7 +156,8 @@ impl Server {
 
     /// Lowers the per-worker connection limit to fit the file descriptor limit, reserving some
     /// descriptors for agents and operators.
-    pub(crate) fn fit(&mut self, descriptors: u64) {
+    #[doc(hidden)]
+    pub fn fit(&mut self, descriptors: u64) {
         let has_dns = self.acme.as_ref().is_some_and(|acme| acme.dns_address.is_some());
         let dns = u64::try_from(DNS_CONNECTIONS_MAX).ok().filter(|_| has_dns).unwrap_or(0);
         let share = descriptors.saturating_sub(RESERVED_FDS + dns) / u64::from(self.workers.max(1));

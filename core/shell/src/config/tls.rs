@@ -150,7 +150,7 @@ macro_rules! client_tls {
 pub(super) use client_tls;
 
 /// The TLS keys of commands that act as clients, such as `pico status` and `pico bench`.
-pub(crate) static CLIENT_TLS_KEYS: Keys<ClientTls> = Keys {
+pub static CLIENT_TLS_KEYS: Keys<ClientTls> = Keys {
     groups: &[("TLS", client_tls!("tls"))],
     common: &[],
     secret: &[],

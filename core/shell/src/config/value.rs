@@ -56,7 +56,7 @@ fn scale(number: &str, unit: u64) -> Option<u64> {
 }
 
 /// Parses a duration greater than zero.
-pub(crate) fn positive(text: &str) -> Result<Duration, String> {
+pub fn positive(text: &str) -> Result<Duration, String> {
     match duration(text)? {
         Duration::ZERO => Err("expected a duration greater than zero".into()),
         span => Ok(span),
@@ -65,7 +65,7 @@ pub(crate) fn positive(text: &str) -> Result<Duration, String> {
 
 /// Parses a duration greater than zero that is typically days long, such as a token's lifetime.
 /// Only the units that the error message suggests differ from [`positive`].
-pub(crate) fn long_duration(text: &str) -> Result<Duration, String> {
+pub fn long_duration(text: &str) -> Result<Duration, String> {
     if text.bytes().all(|byte| byte.is_ascii_digit()) && text.bytes().any(|byte| byte != b'0') {
         return Err(format!("expected a duration with a unit, such as {text}d or {text}h"));
     }
@@ -87,7 +87,7 @@ pub(super) fn or_off(expected: String) -> String {
 
 /// Parses a size in bytes, such as `65536`, `64KiB`, `1MiB` or `64kB`. `64k` and `64Ki` are binary
 /// units, which matches or approximates their meaning in nginx, systemd and Kubernetes.
-pub(crate) fn size(text: &str) -> Result<usize, String> {
+pub fn size(text: &str) -> Result<usize, String> {
     let wrong = || format!("expected a size like 64KiB or 1MiB, not {text:?}");
     let digits = text.find(|c: char| !is_number_char(c)).unwrap_or(text.len());
     let (number, unit) = text.split_at(digits);
@@ -116,7 +116,7 @@ pub(super) fn flag(text: &str) -> Result<bool, String> {
 }
 
 /// Parses a number from 1 to `max`.
-pub(crate) fn count(text: &str, max: usize) -> Result<usize, String> {
+pub fn count(text: &str, max: usize) -> Result<usize, String> {
     let number = text.parse().ok().filter(|number| (1..=max).contains(number));
     number.ok_or_else(|| format!("expected a number from 1 to {max}, not {text:?}"))
 }
@@ -229,7 +229,7 @@ pub(super) fn seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
 
 /// Parses a comma-separated list of CIDR networks or single addresses. IPv4-mapped IPv6 networks
 /// are converted to IPv4, as peer addresses are.
-pub(crate) fn networks(text: &str) -> Result<Vec<IpNet>, String> {
+pub fn networks(text: &str) -> Result<Vec<IpNet>, String> {
     items(text).map(network).collect()
 }
 

@@ -6,7 +6,7 @@ use crate::log;
 ///
 /// New warnings use `Setting`. The other variants have log messages that are a stable interface.
 #[derive(Clone, Debug, thiserror::Error)]
-pub(crate) enum Warning {
+pub enum Warning {
     /// A message that names the setting, the risk and the remedy.
     #[error("{0}")]
     Setting(String),
@@ -31,7 +31,7 @@ pub(crate) enum Warning {
 
 impl Warning {
     /// Writes the warning to the log.
-    pub(crate) fn log(&self) {
+    pub fn log(&self) {
         match self {
             Self::Setting(what) => log::suspicious_setting(what),
             Self::AcceptsPlain(port) => log::accepts_plain(port),
@@ -42,7 +42,7 @@ impl Warning {
     }
 
     /// Writes the warning to standard error, for a command that has no log.
-    pub(crate) fn print(&self) {
+    pub fn print(&self) {
         log::write_stderr(&format!("warning: {self}"));
     }
 }

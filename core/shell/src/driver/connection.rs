@@ -351,7 +351,7 @@ pub(crate) fn is_connection_error(error: &io::Error) -> bool {
 }
 
 /// Classifies an I/O error for the state machines.
-pub(crate) fn fault(error: &io::Error) -> Fault {
+pub fn fault(error: &io::Error) -> Fault {
     if exhausted(error) {
         return Fault::Exhausted;
     }

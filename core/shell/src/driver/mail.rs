@@ -162,7 +162,8 @@ impl<L> Post<L> {
     }
 
     /// Delivers a copy of the message to every worker.
-    pub(crate) fn send_to_workers(&self, letter: L)
+    #[doc(hidden)]
+    pub fn send_to_workers(&self, letter: L)
     where
         L: Clone,
     {

@@ -10,22 +10,22 @@
 //! as concurrency rises.
 
 mod acceptor;
-pub(crate) mod connection;
+pub mod connection;
 mod connection_balancer;
 mod datagrams;
 mod delayed_resets;
 mod departures;
-pub(crate) mod in_process;
-pub(crate) mod mail;
-pub(crate) mod names;
+pub mod in_process;
+pub mod mail;
+pub mod names;
 mod network_watch;
-pub(crate) mod process;
+pub mod process;
 mod read_buffer;
-pub(crate) mod ready;
+pub mod ready;
 mod retransmissions;
-pub(crate) mod sockets;
-pub(crate) mod srv;
-pub(crate) mod stop_request;
+pub mod sockets;
+pub mod srv;
+pub mod stop_request;
 
 use crate::log;
 use crate::sys::clock::Clock;
@@ -71,7 +71,8 @@ pub type Notes = Arc<dyn Fn(Note) + Send + Sync>;
 
 impl<L> Wiring<L> {
     /// Creates a configuration without listeners or encryption that discards all events.
-    pub(crate) fn plain(clock: Clock, post: &Post<L>, me: Address) -> Self {
+    #[doc(hidden)]
+    pub fn plain(clock: Clock, post: &Post<L>, me: Address) -> Self {
         let (post, notes, wires) = (post.clone(), Arc::new(|_| ()), Wires::plain());
         Self { clock, post, me, ports: Vec::new(), datagrams: None, wires, notes }
     }
@@ -123,7 +124,8 @@ impl<P: Platform, H: Host> Driver<P, H> {
     }
 
     /// Returns the state machine between turns, to take output that the driver does not handle.
-    pub(crate) fn host_mut(&mut self) -> &mut H {
+    #[doc(hidden)]
+    pub fn host_mut(&mut self) -> &mut H {
         &mut self.host
     }
 

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// Resolves `host` for a CLI command, blocking the current thread. An IP address needs no lookup.
-pub(crate) fn resolve_blocking<P: Platform>(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
+pub fn resolve_blocking<P: Platform>(host: &str, port: u16) -> io::Result<Vec<SocketAddr>> {
     if let Ok(ip) = host.parse() {
         return Ok(vec![SocketAddr::new(ip, port)]);
     }

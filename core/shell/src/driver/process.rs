@@ -21,11 +21,11 @@ use std::thread::JoinHandle;
 use std::{io, mem};
 
 /// A boxed future that runs on the current thread.
-pub(crate) type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
+pub type Task<'a> = Pin<Box<dyn Future<Output = ()> + 'a>>;
 
 /// A set of threads, each of which drives one state machine.
 #[derive(Default)]
-pub(crate) struct Threads<T> {
+pub struct Threads<T> {
     threads: Vec<JoinHandle<io::Result<T>>>,
     running: Arc<Running>,
 }
@@ -39,7 +39,7 @@ impl<T: Send + 'static> Threads<T> {
     /// Spawns a thread that drives the state machine built by `make`. `end` extracts the thread's
     /// result from the finished state machine. Blocks until the driver has started or failed to
     /// start.
-    pub(crate) fn spawn<P: Platform, H: Host + 'static>(
+    pub fn spawn<P: Platform, H: Host + 'static>(
         &mut self,
         name: &str,
         wiring: Wiring<H::Letter>,
@@ -71,7 +71,7 @@ impl<T: Send + 'static> Threads<T> {
     }
 
     /// Returns a future that completes when all threads spawned so far have exited.
-    pub(crate) fn ended(&mut self) -> Task<'static> {
+    pub fn ended(&mut self) -> Task<'static> {
         let running = Arc::downgrade(&mem::take(&mut self.running));
         Box::pin(poll_fn(move |cx| {
             let Some(running) = running.upgrade() else { return Poll::Ready(()) };
@@ -81,7 +81,7 @@ impl<T: Send + 'static> Threads<T> {
     }
 
     /// Waits for all threads to exit and returns their results, or the first error.
-    pub(crate) fn join(self) -> io::Result<Vec<T>> {
+    pub fn join(self) -> io::Result<Vec<T>> {
         let ends: Vec<_> = self.threads.into_iter().map(join_thread).collect();
         ends.into_iter().collect()
     }
@@ -100,7 +100,7 @@ fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
 }
 
 /// A standalone state machine that runs on its own thread and whose events are discarded.
-pub(crate) struct MachineThread<L> {
+pub struct MachineThread<L> {
     post: Post<L>,
     threads: Threads<()>,
 }
@@ -108,7 +108,7 @@ pub(crate) struct MachineThread<L> {
 impl<L: Send + 'static> MachineThread<L> {
     /// Starts a thread that drives the state machine built by `make`, with the given listeners and
     /// transports.
-    pub(crate) fn start<P: Platform, H: Host<Letter = L> + 'static>(
+    pub fn start<P: Platform, H: Host<Letter = L> + 'static>(
         name: &str,
         ports: Vec<(Port, TcpListener)>,
         wires: Wires,
@@ -120,12 +120,13 @@ impl<L: Send + 'static> MachineThread<L> {
         Ok(Self { post, threads })
     }
 
-    pub(crate) fn send(&self, letter: L) {
+    /// Sends a message to the state machine.
+    pub fn send(&self, letter: L) {
         self.post.send(ME, letter);
     }
 
     /// Waits for the state machine's thread to exit.
-    pub(crate) fn join(self) -> io::Result<()> {
+    pub fn join(self) -> io::Result<()> {
         self.threads.join().map(|_| ())
     }
 }
@@ -134,7 +135,7 @@ const ME: Address = Address::Worker(WorkerId(0));
 
 /// Runs all tasks to completion. The first shutdown signal calls the `drain` callback, and the
 /// second one exits the process immediately. If `drain` is `None`, signals are not handled.
-pub(crate) async fn run_until_shutdown<P: Platform>(
+pub async fn run_until_shutdown<P: Platform>(
     tasks: Vec<Task<'_>>,
     mut drain: Option<(P::Signals, impl FnMut())>,
 ) -> io::Result<()> {
@@ -167,14 +168,14 @@ pub(crate) async fn run_until_shutdown<P: Platform>(
 }
 
 /// Waits for the first shutdown signal.
-pub(crate) async fn signal<P: Platform>() -> io::Result<()> {
+pub async fn signal<P: Platform>() -> io::Result<()> {
     let mut signals = P::signals()?;
     poll_fn(|cx| signals.poll(cx)).await;
     Ok(())
 }
 
 /// Returns 32 random bytes from the operating system.
-pub(crate) fn random() -> io::Result<[u8; 32]> {
+pub fn random() -> io::Result<[u8; 32]> {
     let mut bytes = [0; 32];
     getrandom::fill(&mut bytes).map_err(io::Error::other)?;
     Ok(bytes)
@@ -187,7 +188,7 @@ pub(crate) fn seed() -> io::Result<Seed> {
 
 /// Raises the soft limit on file descriptors to the hard limit, because every connection needs a
 /// descriptor. Returns the resulting limit, or `None` if there is no limit.
-pub(crate) fn raise_descriptors() -> Option<u64> {
+pub fn raise_descriptors() -> Option<u64> {
     #[cfg(unix)]
     {
         use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
@@ -224,7 +225,7 @@ pub(crate) fn descriptor_limit() -> Option<u64> {
 }
 
 /// Returns the host name of this machine or container.
-pub(crate) fn host_name() -> Option<String> {
+pub fn host_name() -> Option<String> {
     #[cfg(unix)]
     let name = rustix::system::uname().nodename().to_str().ok().map(str::to_owned);
     #[cfg(not(unix))]
@@ -234,7 +235,7 @@ pub(crate) fn host_name() -> Option<String> {
 
 /// Returns the size of the ephemeral port range, which limits the outgoing connections to one
 /// address. Available only on Linux.
-pub(crate) fn ephemeral_port_count() -> Option<u64> {
+pub fn ephemeral_port_count() -> Option<u64> {
     let range = std::fs::read_to_string("/proc/sys/net/ipv4/ip_local_port_range").ok()?;
     let (first, last) = range.trim().split_once(char::is_whitespace)?;
     let (first, last): (u64, u64) = (first.parse().ok()?, last.trim().parse().ok()?);

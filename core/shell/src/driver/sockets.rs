@@ -1,10 +1,10 @@
 //! The I/O half of a driver. In each event loop turn, it passes input from sockets, DNS lookups and
 //! the mailbox to the state machine, and performs the actions that the state machine requests.
 
-pub(crate) mod budget;
+pub mod budget;
 mod listeners;
 mod messages;
-pub(crate) mod scheduler;
+pub mod scheduler;
 #[cfg(test)]
 #[cfg(target_os = "linux")]
 mod tests;

@@ -41,7 +41,7 @@ pub(crate) fn look_up(
 }
 
 /// Returns the name servers listed in `/etc/resolv.conf`, or those of the adapters on Windows.
-pub(crate) fn servers() -> Vec<SocketAddr> {
+pub fn servers() -> Vec<SocketAddr> {
     #[cfg(windows)]
     if let Some(all) = adapter_servers() {
         return all;
@@ -128,7 +128,7 @@ fn targets(service: &str, servers: &[SocketAddr]) -> io::Result<Vec<(String, u16
 
 /// Sends a query to one name server and returns the raw response. Falls back to TCP if the UDP
 /// response is truncated.
-pub(crate) fn send_query(name: &str, kind: TYPE, server: SocketAddr) -> io::Result<Vec<u8>> {
+pub fn send_query(name: &str, kind: TYPE, server: SocketAddr) -> io::Result<Vec<u8>> {
     let (query, id) = build_query(name, kind)?;
     let answer = query_udp(&query, id, server)?;
     let truncated = Packet::parse(&answer).is_ok_and(|got| got.has_flags(PacketFlag::TRUNCATION));
@@ -136,7 +136,7 @@ pub(crate) fn send_query(name: &str, kind: TYPE, server: SocketAddr) -> io::Resu
 }
 
 /// Returns a recursive query and its random ID.
-pub(crate) fn build_query(name: &str, kind: TYPE) -> io::Result<(Vec<u8>, u16)> {
+pub fn build_query(name: &str, kind: TYPE) -> io::Result<(Vec<u8>, u16)> {
     let id = u16::try_from(getrandom::u32()? & 0xffff).unwrap_or_default();
     let mut query = Packet::new_query(id);
     query.set_flags(PacketFlag::RECURSION_DESIRED);
@@ -165,7 +165,7 @@ fn query_udp(query: &[u8], id: u16, server: SocketAddr) -> io::Result<Vec<u8>> {
 }
 
 /// Sends a query over TCP and returns the raw response.
-pub(crate) fn query_tcp(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
+pub fn query_tcp(query: &[u8], server: SocketAddr) -> io::Result<Vec<u8>> {
     let mut stream = TcpStream::connect_timeout(&server, TIMEOUT)?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     stream.set_write_timeout(Some(TIMEOUT))?;

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 use std::task::Waker;
 
 /// Starts the drain that the first shutdown signal would start. A second request has no effect.
-pub(crate) fn send() {
+pub fn send() {
     let (_, waker) = std::mem::replace(&mut *lock(&REQUEST), (true, None));
     if let Some(waker) = waker {
         waker.wake();

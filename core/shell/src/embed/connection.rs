@@ -20,8 +20,7 @@ use std::sync::{Arc, OnceLock};
 use std::task::Poll;
 
 /// The address that stands for the peer of a stream that has none.
-pub(crate) const NO_ADDRESS: SocketAddr =
-    SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+pub const NO_ADDRESS: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
 
 /// The configuration of a client's connections. The client's thread loads it for the first
 /// connection, because loading reads TLS files.
@@ -51,7 +50,7 @@ impl LazyConfig {
 }
 
 /// Creates the driver of a forwarder to `endpoint`, whose mailbox in `post` has the index `me`.
-pub(crate) fn forwarder<P: Platform>(
+pub fn forwarder<P: Platform>(
     config: &Forward,
     endpoint: &EndpointId,
     (post, me): (&Post<Message>, u16),
@@ -67,7 +66,7 @@ pub(crate) fn forwarder<P: Platform>(
 
 /// Forwards `stream` until it has closed. Calls `on_open` once the service has accepted the
 /// connection.
-pub(crate) async fn run<P: Platform>(
+pub async fn run<P: Platform>(
     mut driver: Driver<P, Forwarder>,
     stream: DriverEnd,
     mut on_open: impl FnMut(),

@@ -6,7 +6,7 @@
 
 mod callback;
 mod client;
-pub(crate) mod connection;
+pub mod connection;
 mod endpoint;
 mod error;
 mod events;

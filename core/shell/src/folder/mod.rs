@@ -3,13 +3,13 @@
 //! The server is an in-process service of the agent, so it has no port, and every request has passed
 //! the listener's access rule. Each connection has a thread, because file operations block.
 
-pub(crate) mod conditions;
+pub mod conditions;
 mod connection;
 mod fallback;
 mod listing;
 mod response;
 mod root;
-pub(crate) mod target;
+pub mod target;
 #[cfg(windows)]
 mod windows;
 

@@ -19,19 +19,23 @@ use std::sync::mpsc::{Receiver, Sender, channel};
 use std::time::Duration;
 
 /// Handle to an HTTP client that runs on its own thread. Dropping the handle stops the client.
-pub(crate) struct Handle {
+pub struct Handle {
     client: MachineThread<Command>,
     count: u64,
 }
 
 /// One request, and the part of its response that has been received so far.
-pub(crate) struct Exchange {
-    pub(crate) id: u64,
+pub struct Exchange {
+    /// The ID of the request.
+    pub id: u64,
     /// The latest head. The final response replaces any interim responses.
-    pub(crate) head: Option<ResponseHead>,
-    pub(crate) body: Vec<u8>,
-    pub(crate) trailers: Fields,
-    pub(crate) is_complete: bool,
+    pub head: Option<ResponseHead>,
+    /// The part of the body that has arrived.
+    pub body: Vec<u8>,
+    /// The trailers of the response.
+    pub trailers: Fields,
+    /// Whether the response has ended.
+    pub is_complete: bool,
     events: Receiver<Event>,
 }
 
@@ -58,7 +62,7 @@ struct Pending {
 impl Handle {
     /// Starts the client thread. Connections use plain TCP unless `profile` is given.
     /// `connect_timeout` applies to each address, and includes any proxy and TLS handshakes.
-    pub(crate) fn start<P: Platform>(
+    pub fn start<P: Platform>(
         profile: Option<DialProfile>,
         connect_timeout: Duration,
     ) -> io::Result<Self> {
@@ -74,12 +78,7 @@ impl Handle {
 
     /// Sends a request to the address that connects first. A request with an `Upgrade` header asks
     /// for a protocol upgrade, and a gRPC request uses HTTP/2.
-    pub(crate) fn send(
-        &mut self,
-        to: &[SocketAddr],
-        head: RequestHead,
-        body: Option<&[u8]>,
-    ) -> Exchange {
+    pub fn send(&mut self, to: &[SocketAddr], head: RequestHead, body: Option<&[u8]>) -> Exchange {
         self.count += 1;
         let (id, (sender, events)) = (self.count, channel());
         let (race, body) = (Race::new(to), body.map(BytesMut::from));
@@ -89,7 +88,7 @@ impl Handle {
     }
 
     /// Sends raw bytes on an upgraded connection, followed by a FIN if `end` is set.
-    pub(crate) fn raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
+    pub fn raw(&self, exchange: &Exchange, bytes: &[u8], end: bool) {
         self.client.send(Command::Raw(exchange.id, BytesMut::from(bytes), end));
     }
 }
@@ -102,7 +101,7 @@ impl Drop for Handle {
 
 impl Exchange {
     /// Waits up to `timeout` for the next part of the response.
-    pub(crate) fn receive(&mut self, timeout: Duration) -> Result<(), Error> {
+    pub fn receive(&mut self, timeout: Duration) -> Result<(), Error> {
         let action = self.events.recv_timeout(timeout).map_err(|_| Error::TimedOut)??;
         if let http1::Action::Response { head, end } = action {
             (self.head, self.is_complete) = (Some(head), end);
@@ -113,6 +112,22 @@ impl Exchange {
             (self.trailers, self.is_complete) = (fields, true);
         }
         Ok(())
+    }
+
+    /// Returns the response status, or 0 if none has arrived.
+    pub fn status(&self) -> u16 {
+        self.head.as_ref().map_or(0, |head| head.status.as_u16())
+    }
+
+    /// Returns the value of a header or trailer, or an empty string if it is missing.
+    pub fn field(&self, name: &str) -> String {
+        let header = self.head.as_ref().and_then(|head| head.fields.get(name));
+        String::from_utf8_lossy(header.or(self.trailers.get(name)).unwrap_or_default()).into_owned()
+    }
+
+    /// Returns the body as text.
+    pub fn text(&self) -> String {
+        String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 

@@ -3,8 +3,6 @@
 //! Inputs and actions are those of the HTTP/1 client, tagged with a stream ID. An HTTP/1 connection
 //! always uses stream 0.
 
-#![cfg_attr(not(feature = "cli"), allow(unreachable_pub, reason = "public through `bench::Load`"))]
-
 use pico_core::host::{Event, Protocol};
 use pico_core::http1::client as http1;
 use pico_core::http2::{StreamId, client as http2};
@@ -22,14 +20,15 @@ pub enum Client {
 
 /// An input to the HTTP client, with the stream that it applies to.
 #[derive(Debug)]
-pub struct Input(pub(crate) StreamId, pub(crate) http1::Input);
+pub struct Input(pub StreamId, pub http1::Input);
 
 /// An action requested by the HTTP client, with the stream that it applies to.
 #[derive(PartialEq, Eq, Debug)]
-pub struct Action(pub(crate) StreamId, pub(crate) http1::Action);
+pub struct Action(pub StreamId, pub http1::Action);
 
 impl Client {
-    pub(crate) fn new(now: Instant, limits: Arc<Limits>, http2: bool, tls: bool) -> Self {
+    /// Creates the state machine for one connection.
+    pub fn new(now: Instant, limits: Arc<Limits>, http2: bool, tls: bool) -> Self {
         if !http2 {
             return Self::Http1(Box::new(http1::Machine::new(now, limits)));
         }
@@ -38,7 +37,7 @@ impl Client {
     }
 
     /// Returns the stream ID for the next request, or `None` if no request can start now.
-    pub(crate) fn next_stream(&self) -> Option<StreamId> {
+    pub fn next_stream(&self) -> Option<StreamId> {
         match self {
             Self::Http1(http) => http.is_idle().then_some(0),
             Self::Http2(http) => http.next_stream(),
@@ -46,7 +45,7 @@ impl Client {
     }
 
     /// Returns whether the connection can carry further requests after a request has failed.
-    pub(crate) const fn outlives_failures(&self) -> bool {
+    pub const fn outlives_failures(&self) -> bool {
         matches!(self, Self::Http2(_))
     }
 }

@@ -1,8 +1,8 @@
 //! A blocking HTTP/1.1 client for Pico's own requests, such as fetching a JWKS or calling the admin
 //! API. Each request uses a new connection.
 
-pub(crate) mod exchange;
-pub(crate) mod machine;
+pub mod exchange;
+pub mod machine;
 mod request;
 mod url;
 
@@ -43,7 +43,7 @@ pub struct Client {
     /// Whether `https` requests use the proxy that `HTTPS_PROXY` and `NO_PROXY` select.
     pub use_proxy: bool,
     /// Addresses to use for these host names instead of a DNS lookup.
-    pub(crate) hosts: BTreeMap<String, Vec<IpAddr>>,
+    pub hosts: BTreeMap<String, Vec<IpAddr>>,
     /// Loaded TLS configurations, kept because the system's list of CAs is large.
     configs: BTreeMap<ClientTls, Arc<ReloadedConfig>>,
     resolve: fn(&str, u16) -> io::Result<Vec<SocketAddr>>,

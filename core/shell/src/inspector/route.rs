@@ -2,6 +2,7 @@
 
 use super::filter::Filter;
 use super::reply::Error;
+use crate::admin::{BASE_STYLE, FORMAT_SCRIPT};
 use percent_encoding::percent_decode;
 use pico_core::head::RequestHead;
 use pico_core::internal::admin::Parameters;
@@ -10,7 +11,7 @@ use pico_core::internal::admin::Parameters;
 #[derive(Debug)]
 pub(super) enum Route {
     /// A part of the page: its content type and its content.
-    File(&'static str, &'static str),
+    File(&'static str, &'static [&'static str]),
     List(Filter),
     Show {
         id: u64,
@@ -118,16 +119,12 @@ const FORWARDING_HEADERS: [&str; 4] = ["x-forwarded-for", "x-forwarded-host", "f
 
 const CROSS_SITE: &str = "the inspector does not accept requests from other sites";
 
-/// The path, content type and content of each part of the page.
-const FILES: [(&str, &str, &str); 6] = [
-    ("/", "text/html; charset=utf-8", include_str!("page/index.html")),
-    ("/icon.svg", "image/svg+xml", include_str!("page/icon.svg")),
-    ("/app.js", "text/javascript; charset=utf-8", include_str!("page/app.js")),
-    ("/format.js", "text/javascript; charset=utf-8", include_str!("../admin/page/format.js")),
-    ("/view.js", "text/javascript; charset=utf-8", include_str!("page/view.js")),
-    (
-        "/style.css",
-        "text/css; charset=utf-8",
-        concat!(include_str!("../admin/page/base.css"), include_str!("page/style.css")),
-    ),
+/// The path, content type and parts of each file of the page.
+const FILES: [(&str, &str, &[&str]); 6] = [
+    ("/", "text/html; charset=utf-8", &[include_str!("page/index.html")]),
+    ("/icon.svg", "image/svg+xml", &[include_str!("page/icon.svg")]),
+    ("/app.js", "text/javascript; charset=utf-8", &[include_str!("page/app.js")]),
+    ("/format.js", "text/javascript; charset=utf-8", &[FORMAT_SCRIPT]),
+    ("/view.js", "text/javascript; charset=utf-8", &[include_str!("page/view.js")]),
+    ("/style.css", "text/css; charset=utf-8", &[BASE_STYLE, include_str!("page/style.css")]),
 ];

@@ -131,7 +131,9 @@ impl Server {
 
     fn execute(&mut self, conn: ConnId, route: Route, body: &[u8]) {
         let reply = match route {
-            Route::File(kind, content) => Ok(Reply::new(StatusCode::OK, kind, content.as_bytes())),
+            Route::File(kind, parts) => {
+                Ok(Reply::new(StatusCode::OK, kind, parts.concat().as_bytes()))
+            }
             Route::List(filter) if filter.since.is_some() => {
                 return self.wait(conn, State::Watching(filter));
             }

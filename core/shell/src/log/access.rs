@@ -10,21 +10,21 @@ use std::sync::OnceLock;
 ///
 /// The file is reopened for each write, so log rotation only needs to rename it and sends no
 /// signal.
-pub(crate) struct AccessFile {
+pub struct AccessFile {
     path: PathBuf,
     failed: bool,
 }
 
 impl AccessFile {
     /// Enables the access log, or fails if the file cannot be opened. A process has one access log.
-    pub(crate) fn start(path: PathBuf) -> io::Result<()> {
+    pub fn start(path: PathBuf) -> io::Result<()> {
         open(&path)?;
         let _ = PATH.set(path);
         Ok(())
     }
 
     /// Escapes a line and queues it for the access log.
-    pub(crate) fn add(line: &str) {
+    pub fn add(line: &str) {
         LINES.add(&super::escape(line));
     }
 

@@ -11,13 +11,13 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 ///
 /// The notation is that of JSON, such as `\n` and `\u001b`. Escaping a line of serialized JSON
 /// therefore preserves its meaning, and escaping text twice changes nothing.
-pub(crate) fn escape(text: &str) -> Cow<'_, str> {
+pub fn escape(text: &str) -> Cow<'_, str> {
     escape_except(text, &[])
 }
 
 /// Like [`escape`], but keeps the line feeds and tabs that lay out the text. Untrusted values
 /// within the text need [`escape`] first, or they could add lines.
-pub(crate) fn escape_lines(text: &str) -> Cow<'_, str> {
+pub fn escape_lines(text: &str) -> Cow<'_, str> {
     escape_except(text, &['\n', '\t'])
 }
 

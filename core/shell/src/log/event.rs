@@ -25,7 +25,7 @@ macro_rules! for_port {
 }
 
 /// Logs an event. Fields are formatted only if the event's level is enabled.
-pub(crate) fn event(note: &Note) {
+pub fn event(note: &Note) {
     match note {
         Note::Request(request) => request_event(request),
         Note::Registered { endpoint, peer } => {

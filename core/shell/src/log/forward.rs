@@ -17,7 +17,7 @@ struct ErrorBody {
 }
 
 /// Logs that a local port is ready for connections to `endpoint`.
-pub(crate) fn listening(endpoint: &EndpointId, addresses: &[SocketAddr]) {
+pub fn listening(endpoint: &EndpointId, addresses: &[SocketAddr]) {
     let [address, others @ ..] = addresses else { return };
     let also = others.iter().map(SocketAddr::to_string).reduce(|all, next| all + ", " + &next);
     info!(target: PROCESS, %endpoint, %address, also, "forwarding");
@@ -29,7 +29,7 @@ pub(crate) fn listening(endpoint: &EndpointId, addresses: &[SocketAddr]) {
 }
 
 /// Logs that a listener continues without one of its addresses.
-pub(crate) fn address_in_use(address: SocketAddr) {
+pub fn address_in_use(address: SocketAddr) {
     let hint = "clients that connect by name, such as localhost, may reach another program; \
         choose another port";
     warn!(target: PROCESS, %address, hint, "address already in use");
@@ -37,12 +37,7 @@ pub(crate) fn address_in_use(address: SocketAddr) {
 
 /// Logs an event of the forwarder for `endpoint`, which connects to `server`. `full_name` is as
 /// in [`name_hint`].
-pub(crate) fn report(
-    endpoint: &EndpointId,
-    full_name: Option<&str>,
-    server: &str,
-    report: &Report,
-) {
+pub fn report(endpoint: &EndpointId, full_name: Option<&str>, server: &str, report: &Report) {
     match report {
         Report::Opened(peer) => info!(target: REQUEST, %endpoint, %peer, "connection opened"),
         Report::Suspended(peer, failure) => {
@@ -72,7 +67,7 @@ pub(crate) fn report(
 }
 
 /// Explains a failure and, where possible, its remedy. The result may contain untrusted text.
-pub(crate) fn describe(failure: &Failure, server: &str) -> String {
+pub fn describe(failure: &Failure, server: &str) -> String {
     match failure {
         Failure::Unreachable(fault) => {
             let why = super::outage::describe_fault(*fault, "").replace("(.tls.", "(--tls.");
@@ -110,7 +105,7 @@ pub(crate) fn describe(failure: &Failure, server: &str) -> String {
 
 /// Returns a suffix that suggests `full_name`, the endpoint's name with the user's prefix, if a
 /// wrong name can have caused the failure.
-pub(crate) fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
+pub fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
     let (Failure::Refused { body, .. }, Some(name)) = (failure, full_name) else {
         return String::new();
     };

@@ -83,7 +83,8 @@ impl Levels {
     }
 
     /// Turns off logging for the given components.
-    pub(crate) fn silence(&mut self, parts: &[Part]) {
+    #[doc(hidden)]
+    pub fn silence(&mut self, parts: &[Part]) {
         for part in parts {
             if let Some(level) = self.parts.get_mut(*part as usize) {
                 *level = Some(Level::Off);
@@ -126,10 +127,12 @@ impl From<Level> for Levels {
 
 impl Level {
     /// All log levels.
-    pub(crate) const ALL: [Self; 5] = [Self::Off, Self::Error, Self::Warn, Self::Info, Self::Debug];
+    #[doc(hidden)]
+    pub const ALL: [Self; 5] = [Self::Off, Self::Error, Self::Warn, Self::Info, Self::Debug];
 
     /// Returns the level's name in the configuration.
-    pub(crate) const fn name(self) -> &'static str {
+    #[doc(hidden)]
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Off => "off",
             Self::Error => "error",

@@ -4,7 +4,7 @@ use pico_core::event::Mismatch;
 
 /// Returns the likely cause of a mismatch and the remedy, as one line. `service` is the service's
 /// name in events, which has a scheme only with TLS.
-pub(crate) fn advice(mismatch: Mismatch, service: &str) -> String {
+pub fn advice(mismatch: Mismatch, service: &str) -> String {
     let address = service.strip_prefix("https://").unwrap_or(service);
     // The name omits the default port of the scheme, which differs for the other scheme.
     let has_port = address.rsplit_once(':').is_some_and(|(_, port)| !port.ends_with(']'));

@@ -8,27 +8,27 @@
 
 mod access;
 pub(crate) mod acme;
-mod escape;
+pub mod escape;
 mod event;
-pub(crate) mod forward;
+pub mod forward;
 mod host_event;
 mod levels;
 pub(crate) mod login;
-pub(crate) mod mismatch;
-pub(crate) mod outage;
+pub mod mismatch;
+pub mod outage;
 mod pending;
 pub(crate) mod reload;
-pub(crate) mod tls;
-pub(crate) mod units;
+pub mod tls;
+pub mod units;
 pub(crate) mod webhook;
 
 use crate::parse::invite;
 use crate::sys::thread::lock;
-pub(crate) use access::AccessFile;
+pub use access::AccessFile;
 use escape::{EscapedFields, EscapedJson};
-pub(crate) use escape::{escape, escape_lines};
+pub use escape::{escape, escape_lines};
 use event::PROCESS;
-pub(crate) use event::event;
+pub use event::event;
 pub use host_event::{agent_event, node_event};
 pub use levels::{Format, Level, Levels, Logs, Part};
 use pending::OutputQueue;
@@ -85,7 +85,7 @@ pub(crate) fn listening(port: &str, address: SocketAddr, tls: bool) {
 }
 
 /// Logs that the request inspector is listening.
-pub(crate) fn inspector_listening(address: SocketAddr, url: &str) {
+pub fn inspector_listening(address: SocketAddr, url: &str) {
     tracing::info!(target: PROCESS, port = "inspector", %address, url, "listening");
 }
 
@@ -123,7 +123,7 @@ pub(crate) fn accept_failed(fault: Fault) {
 
 /// Logs that the file descriptor limit restricts each of the agent's endpoints to `tunnels`
 /// tunnels.
-pub(crate) fn descriptor_limit_low(descriptors: usize, tunnels: usize) {
+pub fn descriptor_limit_low(descriptors: usize, tunnels: usize) {
     let hint = "the file descriptor limit is too low for connect.tunnels, so each endpoint uses \
         fewer tunnels; raise ulimit -n, or split the endpoints across more agents";
     tracing::warn!(
@@ -134,7 +134,7 @@ pub(crate) fn descriptor_limit_low(descriptors: usize, tunnels: usize) {
 }
 
 /// Logs that the agent's tunnels may exhaust the system's ephemeral ports.
-pub(crate) fn ephemeral_ports_low(endpoints: usize, ports: u64) {
+pub fn ephemeral_ports_low(endpoints: usize, ports: u64) {
     let hint = "the agent may run out of ephemeral ports; widen net.ipv4.ip_local_port_range, or \
         split the endpoints across more agents";
     tracing::warn!(
@@ -341,17 +341,17 @@ pub(crate) fn tokens_without_keys() {
 }
 
 /// Logs the HTTP proxy that the agent connects through, and the setting or variable that named it.
-pub(crate) fn using_proxy(proxy: &str, from: &str) {
+pub fn using_proxy(proxy: &str, from: &str) {
     tracing::info!(target: PROCESS, proxy, from, "reaches its server by a proxy");
 }
 
 /// Logs the profile from which a command takes its server and token.
-pub(crate) fn using_profile(profile: &str, url: &str) {
+pub fn using_profile(profile: &str, url: &str) {
     tracing::info!(target: PROCESS, profile, url, "using a profile");
 }
 
 /// Logs that a node has found a configuration file that its command line does not name.
-pub(crate) fn using_config(file: &str) {
+pub fn using_config(file: &str) {
     tracing::info!(target: PROCESS, file, "using the configuration file in the working directory");
 }
 
@@ -386,7 +386,7 @@ pub(crate) fn token_expiring(file: Option<&Path>, ends: &str, ended: bool) {
 }
 
 /// Logs that the agent was paused or resumed.
-pub(crate) fn paused(paused: bool) {
+pub fn paused(paused: bool) {
     let what = if paused { "paused: requests are refused" } else { "resumed" };
     tracing::info!(target: PROCESS, "{what}");
 }
@@ -406,18 +406,18 @@ pub fn events() -> Arc<dyn Fn(Note) + Send + Sync> {
 }
 
 /// Escapes a line and queues it for standard output. Call [`flush`] to write it.
-pub(crate) fn print(line: &str) {
+pub fn print(line: &str) {
     LINES.add(&escape(line));
 }
 
 /// Like [`print`], but for Pico's own text, which may have colors and several lines.
-pub(crate) fn print_unescaped(text: &str) {
+pub fn print_unescaped(text: &str) {
     LINES.add(text);
 }
 
 /// Wakes the writer threads to write all queued output. A driver calls this at the end of each
 /// turn, so the lines of all requests in a turn share one system call.
-pub(crate) fn flush() {
+pub fn flush() {
     ERRORS.flush(errors);
     LINES.flush(io::stdout);
     access::flush();
@@ -427,12 +427,12 @@ pub(crate) fn flush() {
 /// only in commands that do no other work.
 ///
 /// Returns `false` if the reader closed the pipe, which is not an error.
-pub(crate) fn write_stdout(text: &str) -> io::Result<bool> {
+pub fn write_stdout(text: &str) -> io::Result<bool> {
     write_stdout_after("", text)
 }
 
 /// Like [`write_stdout`], but first writes a terminal control sequence.
-pub(crate) fn write_stdout_after(control: &str, text: &str) -> io::Result<bool> {
+pub fn write_stdout_after(control: &str, text: &str) -> io::Result<bool> {
     let mut out = io::stdout().lock();
     let written =
         writeln!(out, "{control}{}", escape_lines(text.trim_end())).and_then(|()| out.flush());
@@ -444,7 +444,7 @@ pub(crate) fn write_stdout_after(control: &str, text: &str) -> io::Result<bool> 
 }
 
 /// Writes a command's error message to standard error, ignoring write errors.
-pub(crate) fn write_stderr(text: &str) {
+pub fn write_stderr(text: &str) {
     let mut out = io::stderr().lock();
     let end = if is_stderr_raw() { "\r\n" } else { "\n" };
     for line in invite::redact(text).lines() {
@@ -468,7 +468,7 @@ fn is_stderr_raw() -> bool {
 
 /// Asks a question on standard error, and returns the next line of standard input without
 /// surrounding whitespace. The answer is empty at the end of the input.
-pub(crate) fn ask(question: &str) -> io::Result<String> {
+pub fn ask(question: &str) -> io::Result<String> {
     write!(io::stderr(), "{}", escape(question))?;
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;
@@ -477,7 +477,7 @@ pub(crate) fn ask(question: &str) -> io::Result<String> {
 
 /// Calls `callback` once, when a write of [`print`]ed lines finds that the reader closed the pipe.
 /// A closed terminal is not detected here: the operating system reports that with a signal.
-pub(crate) fn on_stdout_closed(callback: impl FnOnce() + Send + 'static) {
+pub fn on_stdout_closed(callback: impl FnOnce() + Send + 'static) {
     LINES.on_pipe_closed(Box::new(callback));
 }
 
@@ -489,7 +489,7 @@ fn is_broken_pipe(error: &io::Error) -> bool {
 /// Waits, with a timeout, until all queued output is written. Call this before the process exits.
 ///
 /// Log lines may go to the live screen, so the screen finishes after the log.
-pub(crate) fn finish() {
+pub fn finish() {
     access::finish();
     ERRORS.finish(errors);
     if let Some(screen) = SCREEN.get() {
@@ -499,7 +499,7 @@ pub(crate) fn finish() {
 }
 
 /// A live screen that shares the terminal with the log.
-pub(crate) struct Screen {
+pub struct Screen {
     /// Displays log lines. Returns `false` if the screen is no longer active.
     pub(crate) scroll: fn(&str) -> bool,
     /// Draws the last frame and restores the terminal.
@@ -507,7 +507,7 @@ pub(crate) struct Screen {
 }
 
 /// Routes log lines through `screen` whenever standard error is a terminal.
-pub(crate) fn attach_screen(screen: Screen) {
+pub fn attach_screen(screen: Screen) {
     let _ = SCREEN.set(screen);
 }
 

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Describes why a tunnel for `endpoint` is down.
-pub(crate) fn describe_outage(why: Why, endpoint: &str) -> String {
+pub fn describe_outage(why: Why, endpoint: &str) -> String {
     match why {
         // TCP connects with small packets, but a TLS handshake needs large ones.
         Why::Fault(fault @ Fault::TimedOut) => {
@@ -66,7 +66,7 @@ pub(super) fn mtu_hint(reason: Reason) -> Option<&'static str> {
 
 /// Describes an I/O error. For a certificate error, appends the configuration key under `prefix`
 /// that can fix it.
-pub(crate) fn describe_fault(fault: Fault, prefix: &str) -> String {
+pub fn describe_fault(fault: Fault, prefix: &str) -> String {
     let keys = [
         (Fault::Tls(TlsError::UnknownIssuer), "root-cas"),
         (Fault::Tls(TlsError::WrongName), "server-name"),
@@ -88,7 +88,7 @@ pub(crate) const fn is_denial(fault: Fault) -> bool {
 }
 
 /// Describes the server's permanent rejection of `endpoint`.
-pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
+pub fn refusal(status: u16, code: &str, endpoint: &str) -> String {
     let code = escape(code);
     let is = |reason: Reason| code == reason.told().code;
     let hint = match () {
@@ -106,7 +106,7 @@ pub(crate) fn refusal(status: u16, code: &str, endpoint: &str) -> String {
 
 /// Sets the function that explains a 401 or 403 response for an endpoint. Only the first call has
 /// an effect: the command line runs one agent per process.
-pub(crate) fn diagnose_token_with(diagnose: impl Fn(u16, &str) -> String + Send + Sync + 'static) {
+pub fn diagnose_token_with(diagnose: impl Fn(u16, &str) -> String + Send + Sync + 'static) {
     let _ = DIAGNOSE.set(Box::new(diagnose));
 }
 
@@ -115,11 +115,13 @@ fn diagnose_token(status: u16, endpoint: &str) -> String {
     DIAGNOSE.get().map_or_else(String::new, |diagnose| escape(&diagnose(status, endpoint)).into())
 }
 
-pub(crate) fn millis(span: Duration) -> u64 {
+/// Returns a duration in milliseconds, saturating at `u64::MAX`.
+pub fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-pub(crate) fn micros(span: Duration) -> u64 {
+/// Returns a duration in microseconds, saturating at `u64::MAX`.
+pub fn micros(span: Duration) -> u64 {
     u64::try_from(span.as_micros()).unwrap_or(u64::MAX)
 }
 
@@ -127,7 +129,7 @@ type Diagnose = Box<dyn Fn(u16, &str) -> String + Send + Sync>;
 static DIAGNOSE: OnceLock<Diagnose> = OnceLock::new();
 
 /// The TLS `certificate_required` alert (RFC 8446, section 6.2).
-pub(crate) const CERTIFICATE_REQUIRED: u8 = 116;
+pub const CERTIFICATE_REQUIRED: u8 = 116;
 const WRONG_PORT: &str = "check that connect.url points to the upstream port of a Pico server";
 const REDIRECTED: &str = "check connect.url, which may need to start with https://";
 const NO_UPGRADE: &str = "any reverse proxy must forward the Upgrade and Connection headers";

@@ -33,8 +33,7 @@ pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &'static str)
 
 /// Returns the reason and the remedy for a recent failure of a dialed connection, for commands that
 /// have no log.
-#[cfg(feature = "cli")]
-pub(crate) fn last_outbound_rejection() -> Option<String> {
+pub fn last_outbound_rejection() -> Option<String> {
     let recent = lock(&RECENT);
     recent.back().map(|logged| format!("{}: {}", logged.why, logged.hint))
 }
@@ -44,7 +43,6 @@ struct Logged {
     at: u64,
     peer: SocketAddr,
     why: String,
-    #[cfg_attr(not(feature = "cli"), expect(dead_code, reason = "only commands read it"))]
     hint: &'static str,
 }
 

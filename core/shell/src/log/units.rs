@@ -1,12 +1,12 @@
 //! Formats sizes and durations for people.
 
 /// Formats a number of bytes as in `512 B` or `1.5 MiB`, rounded down.
-pub(crate) fn size(bytes: u64) -> String {
+pub fn size(bytes: u64) -> String {
     append_size(String::new(), bytes)
 }
 
 /// Appends [`size`] to `text`. This avoids an allocation in the lines of the access log.
-pub(crate) fn append_size(text: String, bytes: u64) -> String {
+pub fn append_size(text: String, bytes: u64) -> String {
     let mut digits = itoa::Buffer::new();
     let units = [(1 << 40, " TiB"), (1 << 30, " GiB"), (1 << 20, " MiB"), (1 << 10, " KiB")];
     let Some((unit, name)) = units.into_iter().find(|(unit, _)| bytes >= *unit) else {
@@ -16,7 +16,7 @@ pub(crate) fn append_size(text: String, bytes: u64) -> String {
 }
 
 /// Formats a number of seconds in its largest unit, as in `45s` or `3h`, rounded down.
-pub(crate) fn span(seconds: u64) -> String {
+pub fn span(seconds: u64) -> String {
     match seconds {
         0..60 => format!("{seconds}s"),
         60..3_600 => format!("{}m", seconds / 60),
@@ -26,7 +26,7 @@ pub(crate) fn span(seconds: u64) -> String {
 }
 
 /// Formats milliseconds as in `0.4ms`, `12ms` or `2.1s`.
-pub(crate) fn latency(millis: f64) -> String {
+pub fn latency(millis: f64) -> String {
     match millis {
         ..9.95 => format!("{millis:.1}ms"),
         9.95..999.5 => format!("{millis:.0}ms"),

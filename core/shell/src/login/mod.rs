@@ -1,7 +1,7 @@
 //! The identity provider for browser login (`spec/login-provider.md`): its discovery, and the
 //! exchange of an authorization code for an identity. The rest of the login is in core.
 
-pub(crate) mod claims;
+pub mod claims;
 mod github;
 mod metadata;
 mod oidc;
@@ -26,8 +26,9 @@ use std::time::Duration;
 
 /// A provider, and the node's registration as its client.
 #[derive(Debug)]
-pub(crate) struct Provider {
-    pub(crate) issuer: String,
+pub struct Provider {
+    /// The provider's issuer URL.
+    pub issuer: String,
     pub(crate) protocol: Protocol,
     pub(crate) client_id: String,
     pub(crate) secret_file: SecretFile,
@@ -62,7 +63,7 @@ impl Provider {
     }
 
     /// Checks that the provider responds and does not reject the client, without a user.
-    pub(crate) fn check(&self, mut client: Client, redirect_uri: &str) -> Result<(), Error> {
+    pub fn check(&self, mut client: Client, redirect_uri: &str) -> Result<(), Error> {
         client.tls = self.tls.clone();
         let requests = &mut Requests::new(&mut client, TIMEOUT);
         let metadata = self.discover(requests)?;

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 /// Why the provider supplied no account.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Error {
+pub enum Error {
     /// The provider did not respond, or responded with a server error.
     #[error("{0}")]
     Unavailable(String),
@@ -31,7 +31,7 @@ pub(crate) enum Error {
 
 impl Error {
     /// Returns what the operator can do about the error.
-    pub(crate) fn remedy(&self) -> &'static str {
+    pub fn remedy(&self) -> &'static str {
         match self {
             Self::Unavailable(_) => {
                 "check that this machine can reach the provider, and set login.tls.root-cas if the \

@@ -3,13 +3,13 @@
 use pico_core::agent::Service;
 
 /// Formats `host:port` as in a `Host` header, with an IPv6 address in brackets.
-pub(crate) fn format_host_port(host: &str, port: u16) -> String {
+pub fn format_host_port(host: &str, port: u16) -> String {
     if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
 }
 
 /// Parses a service address: a local port, `host:port` or a URL. The flag in the result is true if
 /// the service uses TLS.
-pub(crate) fn service(addr: &str) -> Result<(Service, bool), String> {
+pub fn service(addr: &str) -> Result<(Service, bool), String> {
     let port = addr.strip_prefix(':').unwrap_or(addr);
     if let Some((port, _)) = port.split_once('/').filter(|(it, _)| it.parse::<u16>().is_ok()) {
         return Err(format!("expected a port without a slash or a path, such as {port}"));
@@ -33,10 +33,7 @@ type HostPort = (String, u16);
 
 /// Splits `[scheme://]host[:port][/path]` into host and port, path, and whether the scheme uses
 /// TLS. The scheme must be `https`, `wss` or one of `schemes`.
-pub(crate) fn split_tls<'a>(
-    text: &'a str,
-    schemes: &[&str],
-) -> Result<(HostPort, &'a str, bool), String> {
+pub fn split_tls<'a>(text: &'a str, schemes: &[&str]) -> Result<(HostPort, &'a str, bool), String> {
     let is_name = |name: &&str| name.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_');
     if let Some(name) = text.strip_prefix('$').filter(is_name) {
         return Err(format!(
@@ -78,7 +75,7 @@ fn split_path(text: &str, port: Option<u16>) -> Result<(HostPort, &str), String>
 
 /// Parses `host:port`. An IPv6 address must be in brackets. The port is optional if there is a
 /// `default`.
-pub(crate) fn place(text: &str, default: Option<u16>) -> Result<HostPort, String> {
+pub fn place(text: &str, default: Option<u16>) -> Result<HostPort, String> {
     if text.contains('@') {
         return Err(HAS_USERINFO.into());
     }

@@ -12,7 +12,7 @@ pub(crate) fn keys(text: &str) -> Result<Vec<Key>, String> {
 }
 
 /// Reads the secret keys in `file`. `name` is the configuration key to use in error messages.
-pub(crate) fn read_key_file(name: &str, file: &Path) -> Result<Vec<Key>, String> {
+pub fn read_key_file(name: &str, file: &Path) -> Result<Vec<Key>, String> {
     let text = secret::read(name, file)?;
     parse_key_file(file, &text).map_err(|why| format!("{name}: {why}"))
 }

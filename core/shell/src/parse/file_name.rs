@@ -7,7 +7,7 @@ use pico_core::gossip::Key;
 use std::path::{Path, PathBuf};
 
 /// Rejects a path that looks like a secret, unless it exists. The error omits the path.
-pub(crate) fn check(path: &Path) -> Result<(), String> {
+pub fn check(path: &Path) -> Result<(), String> {
     resolve(Path::new(""), path).map(drop)
 }
 
@@ -29,7 +29,7 @@ pub(crate) fn resolve(folder: &Path, path: &Path) -> Result<PathBuf, String> {
 }
 
 /// Returns whether `text` resembles a key, a token, `name:password` or the contents of a file.
-pub(crate) fn looks_secret(text: &str) -> bool {
+pub fn looks_secret(text: &str) -> bool {
     let text = text.trim().trim_matches(['"', '\'']);
     if text.contains('\n')
         || text.contains("-----")

@@ -4,18 +4,18 @@
 use aws_lc_rs::digest::{Context, SHA256};
 use data_encoding::BASE32_NOPAD;
 use pico_core::head::valid_target;
-pub(crate) use pico_core::internal::invite::contains_invite;
+pub use pico_core::internal::invite::contains_invite;
 use pico_core::internal::invite::invite_starts;
 use std::borrow::Cow;
 
 /// The tags and values of an invite whose checksum is correct.
 #[derive(PartialEq)]
-pub(crate) struct Fields(pub(crate) Vec<(u8, Vec<u8>)>);
+pub struct Fields(pub Vec<(u8, Vec<u8>)>);
 
 impl Fields {
     /// Finds the invite in `text`, which may be a whole message with line breaks in the invite.
     /// Returns `None` if nothing resembles an invite.
-    pub(crate) fn find(text: &str) -> Result<Option<Self>, &'static str> {
+    pub fn find(text: &str) -> Result<Option<Self>, &'static str> {
         let (text, mut found) = (text.as_bytes(), None);
         for (index, start) in invite_starts(text).enumerate() {
             let fields = Self::decode(&text[start..])?;
@@ -94,7 +94,7 @@ pub fn redact(message: &str) -> Cow<'_, str> {
 }
 
 /// Returns the invite with these tags and values, or `None` if they are too large.
-pub(crate) fn encode<'a>(fields: impl Iterator<Item = (u8, &'a [u8])>) -> Option<String> {
+pub fn encode<'a>(fields: impl Iterator<Item = (u8, &'a [u8])>) -> Option<String> {
     let mut bytes = Vec::new();
     for (tag, value) in fields {
         let length = u16::try_from(value.len()).ok()?;
@@ -119,13 +119,20 @@ fn checksum(hash: Context) -> [u8; CHECKSUM_BYTES] {
 const PREFIX: &str = "pico1";
 const CHECKSUM_BYTES: usize = 4;
 
-pub(crate) const URL: u8 = 1;
-pub(crate) const TOKEN: u8 = 2;
-pub(crate) const PROXY_URL: u8 = 3;
-pub(crate) const PUBLIC_URL: u8 = 4;
-pub(crate) const ADMIN_URL: u8 = 5;
-pub(crate) const ADMIN_TOKEN: u8 = 6;
-pub(crate) const ROOT_CA: u8 = 7;
+/// The field with the URL to which agents connect.
+pub const URL: u8 = 1;
+/// The field with the user's token.
+pub const TOKEN: u8 = 2;
+/// The field with the URL to which clients connect.
+pub const PROXY_URL: u8 = 3;
+/// The field with the server's `proxy.public-url`.
+pub const PUBLIC_URL: u8 = 4;
+/// The field with the URL of the admin API.
+pub const ADMIN_URL: u8 = 5;
+/// The field with the token for the admin API.
+pub const ADMIN_TOKEN: u8 = 6;
+/// A field with the certificate of a trusted CA.
+pub const ROOT_CA: u8 = 7;
 
 /// Maximum number of fields, which exceeds the number of CAs that fit into an invite.
 const FIELDS_MAX: usize = 128;
@@ -137,8 +144,10 @@ const COPIES_MAX: usize = 4;
 const LONG_WORD: usize = 16;
 
 pub(crate) const NEWER: &str = "the invite is from a newer version of Pico; upgrade to use it";
-pub(crate) const DAMAGED: &str = "the invite is incomplete or damaged; copy the whole line again";
-pub(crate) const MISPLACED: &str =
+/// The error message for an invite that cannot be decoded.
+pub const DAMAGED: &str = "the invite is incomplete or damaged; copy the whole line again";
+/// The error message for an invite in place of another value.
+pub const MISPLACED: &str =
     "unexpected invite (not shown); pass it to pico login, or in place of a token";
 const NO_TOKEN: &str = "the invite contains no token";
 const NO_ADMIN_TOKEN: &str = "the invite has no admin access; ask for one from pico invite --admin";

@@ -6,7 +6,7 @@ use pico_core::internal::management::is_credential;
 use std::path::Path;
 
 /// Reads a secret file. `name` is the configuration key to use in error messages.
-pub(crate) fn read(name: &str, file: &Path) -> Result<String, String> {
+pub fn read(name: &str, file: &Path) -> Result<String, String> {
     file_name::check(file).map_err(|why| format!("{name}: {why}"))?;
     text::read(file, FILE_MAX)
         .map_err(|why| format!("{name}: cannot read {}: {why}", file.display()))
@@ -18,7 +18,7 @@ pub(crate) fn read_secret_line(name: &str, file: &Path) -> Result<String, String
 }
 
 /// Like [`read_secret_line`], but returns the whole file if it contains an invite.
-pub(crate) fn line_or_invite(name: &str, file: &Path) -> Result<String, String> {
+pub fn line_or_invite(name: &str, file: &Path) -> Result<String, String> {
     let text = read(name, file)?;
     if invite::contains_invite(&text) { Ok(text) } else { only_line(name, file, &text) }
 }
@@ -36,12 +36,12 @@ fn only_line(name: &str, file: &Path, text: &str) -> Result<String, String> {
 }
 
 /// Reads a file with the token of an agent or a client, or with an invite.
-pub(crate) fn token(name: &str, file: &Path) -> Result<String, String> {
+pub fn token(name: &str, file: &Path) -> Result<String, String> {
     read_token(name, file, invite::TOKEN)
 }
 
 /// Reads a file with an admin token, or with an invite that has one or a tenant's credential.
-pub(crate) fn admin_token(name: &str, file: &Path) -> Result<String, String> {
+pub fn admin_token(name: &str, file: &Path) -> Result<String, String> {
     read_token(name, file, invite::ADMIN_TOKEN)
 }
 

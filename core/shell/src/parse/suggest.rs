@@ -32,7 +32,7 @@ pub(crate) fn keyword<T: Copy>(text: &str, known: &[(&str, T)]) -> Result<T, Str
 }
 
 /// Formats names as `a, b or c`.
-pub(crate) fn alternatives(names: impl IntoIterator<Item = impl Into<String>>) -> String {
+pub fn alternatives(names: impl IntoIterator<Item = impl Into<String>>) -> String {
     match names.into_iter().map(Into::into).collect::<Vec<String>>().as_slice() {
         [others @ .., last] if !others.is_empty() => format!("{} or {last}", others.join(", ")),
         all => all.concat(),

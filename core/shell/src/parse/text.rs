@@ -26,7 +26,7 @@ pub(crate) fn read_reloadable(file: &Path) -> Result<String, String> {
 
 /// Reads a configuration file and caches the result for the life of the process, because a pipe can
 /// be read only once.
-pub(crate) fn read_once(file: &Path) -> Result<String, String> {
+pub fn read_once(file: &Path) -> Result<String, String> {
     let mut files = lock(&READ);
     files.entry(file.to_owned()).or_insert_with(|| read(file, FILE_MAX)).clone()
 }
@@ -53,7 +53,7 @@ pub(crate) fn trim_value(value: &str) -> &str {
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark as written by PowerShell.
-pub(crate) fn decode(bytes: &[u8]) -> Result<String, String> {
+pub fn decode(bytes: &[u8]) -> Result<String, String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         let (pairs, odd) = rest.as_chunks();
         let units: Vec<u16> = pairs.iter().map(|pair| unit(*pair)).collect();

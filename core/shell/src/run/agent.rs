@@ -77,12 +77,14 @@ impl Plan {
     }
 
     /// Makes the agent apply the changes of its configuration file.
-    pub(crate) fn with_reload(self, reload: Reload) -> Self {
+    #[doc(hidden)]
+    pub fn with_reload(self, reload: Reload) -> Self {
         Self { reload: Some(reload), ..self }
     }
 
     /// Sets the `Host` header for a server that is dialed by its IP address.
-    pub(crate) fn with_authority(self, authority: Option<String>) -> Self {
+    #[doc(hidden)]
+    pub fn with_authority(self, authority: Option<String>) -> Self {
         Self { authority, ..self }
     }
 
@@ -93,12 +95,14 @@ impl Plan {
     }
 
     /// Returns the workers' clock.
-    pub(crate) const fn clock(&self) -> Clock {
+    #[doc(hidden)]
+    pub const fn clock(&self) -> Clock {
         self.clock
     }
 
     /// Returns the workers' mailboxes.
-    pub(crate) fn mailboxes(&self) -> Post<Message> {
+    #[doc(hidden)]
+    pub fn mailboxes(&self) -> Post<Message> {
         self.post.clone()
     }
 
@@ -112,7 +116,8 @@ impl Plan {
     }
 
     /// Like [`Self::run`], but also invokes a callback once the signal handlers are installed.
-    pub(crate) fn run_with_hook<P: Platform>(
+    #[doc(hidden)]
+    pub fn run_with_hook<P: Platform>(
         mut self,
         signals: bool,
         on_signals_installed: impl FnOnce(),

@@ -23,7 +23,7 @@ pub(super) struct Bound {
 }
 
 /// The thread of an admin port or an inspector, which serves requests until this value is dropped.
-pub(crate) struct Running {
+pub struct Running {
     pub(crate) post: Post<Message>,
     /// The address of the thread's state machine.
     pub(crate) address: Address,

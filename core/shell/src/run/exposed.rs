@@ -72,7 +72,7 @@ impl Exposed {
 }
 
 /// Returns `true` if an agent on this machine is known to expose `port` as a TCP endpoint.
-pub(crate) fn is_exposed(port: u16) -> bool {
+pub fn is_exposed(port: u16) -> bool {
     names(port).any(|name| system::is_marked(&name))
 }
 
@@ -93,7 +93,7 @@ fn needs_mark(host: &str, port: u16) -> bool {
 }
 
 /// The ports that an inspector tries before it lets the system choose one.
-pub(crate) const USUAL_PORTS: Range<u16> = 4040..4140;
+pub const USUAL_PORTS: Range<u16> = 4040..4140;
 /// Exceeds the 10 seconds for which a replaced listener can serve before its grace period starts.
 const HANDOVER_MARGIN: Duration = Duration::from_secs(15);
 /// The maximum number of marks, each of which needs a file descriptor. The usual ports of an

@@ -2,20 +2,20 @@
 
 mod acme;
 pub mod agent;
-pub(crate) mod agent_admin;
-pub(crate) mod agent_reload;
+pub mod agent_admin;
+pub mod agent_reload;
 mod dispatch;
 mod domain_lookup;
-pub(crate) mod exposed;
+pub mod exposed;
 mod folders;
 mod invites;
 mod merged_notes;
 mod node_files;
-pub(crate) mod prefaces;
+pub mod prefaces;
 pub mod server;
 mod token_file;
 mod users_file;
-pub(crate) mod watch;
+pub mod watch;
 
 use crate::config::Refusal;
 use std::io;

@@ -60,7 +60,7 @@ pub struct Plan {
 }
 
 /// Binds a port. The error is a single line that starts with the configuration key of the address.
-pub(crate) fn bind<T>(
+pub fn bind<T>(
     key: &str,
     address: SocketAddr,
     bind: fn(SocketAddr) -> io::Result<T>,
@@ -168,7 +168,8 @@ impl Plan {
     }
 
     /// Logs the address of each port, and the warnings about the configuration.
-    pub(crate) fn log_ports(&self) -> io::Result<()> {
+    #[doc(hidden)]
+    pub fn log_ports(&self) -> io::Result<()> {
         for (port, bound) in self.ports() {
             let tls = self.server.tls_ports.iter().any(|secure| secure.name() == port);
             log::listening(port, bound.local_addr()?, tls);
@@ -393,10 +394,7 @@ fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure>
 
 /// Wraps an event sink to detect fatal events: a duplicate node ID or a failed join. Returns the
 /// new sink and a cell that receives the error message.
-pub(crate) fn watch_for_exit(
-    notes: Notes,
-    join_timeout: Duration,
-) -> (Notes, Arc<OnceLock<String>>) {
+pub fn watch_for_exit(notes: Notes, join_timeout: Duration) -> (Notes, Arc<OnceLock<String>>) {
     let end = Arc::new(OnceLock::new());
     let seen = Arc::clone(&end);
     let watching: Notes = Arc::new(move |note| {

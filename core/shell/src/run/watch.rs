@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// A thread that polls files. The thread exits when all clones of this handle are dropped.
 #[derive(Clone)]
-pub(crate) struct Watcher(Sender<Trigger>);
+pub struct Watcher(Sender<Trigger>);
 
 /// A reason to poll before the delay has passed.
 enum Trigger {
@@ -19,7 +19,7 @@ enum Trigger {
 
 impl Watcher {
     /// Calls `poll` for the first time after `delay`. Each call returns the delay until the next.
-    pub(crate) fn spawn(
+    pub fn spawn(
         mut delay: Duration,
         mut poll: impl FnMut() -> Duration + Send + 'static,
     ) -> io::Result<Self> {

@@ -37,7 +37,8 @@ impl Clock {
     }
 
     /// Returns the wall-clock time in Unix seconds.
-    pub(crate) fn unix_now() -> u64 {
+    #[doc(hidden)]
+    pub fn unix_now() -> u64 {
         Self::milliseconds_since_1970() / 1_000
     }
 
@@ -73,8 +74,8 @@ impl Clock {
 
     /// Formats a Unix timestamp in seconds as a local date and time. Returns `None` if the
     /// timestamp is out of range.
-    #[cfg(feature = "cli")]
-    pub(crate) fn local(seconds: u64) -> Option<String> {
+    #[doc(hidden)]
+    pub fn local(seconds: u64) -> Option<String> {
         let at = jiff::Timestamp::from_second(i64::try_from(seconds).ok()?).ok()?;
         Some(at.to_zoned(jiff::tz::TimeZone::system()).strftime("%Y-%m-%d %H:%M:%S").to_string())
     }

@@ -17,6 +17,6 @@ pub(crate) fn enable_escapes() -> bool {
 
 /// Returns `true`, because other terminals need no preparation.
 #[cfg(not(windows))]
-pub(crate) fn enable_escapes() -> bool {
+pub fn enable_escapes() -> bool {
     true
 }

@@ -149,7 +149,7 @@ pub fn ignores_hangup() -> bool {
 }
 
 /// Returns whether the process ignores the signal with this number. Always `false` on Windows.
-pub(crate) fn ignores(signal: i32) -> bool {
+pub fn ignores(signal: i32) -> bool {
     #[cfg(unix)]
     if !cfg!(target_os = "linux") {
         return super::signal_probe::is_signal_ignored(signal);

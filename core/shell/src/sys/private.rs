@@ -3,7 +3,7 @@
 //! On Unix, the mode allows only the owner. On Windows, an access control list (ACL) that inherits
 //! nothing allows the current user, SYSTEM and the administrators, as OpenSSH requires for keys.
 
-pub(crate) use system::{copy_permissions, create, create_directory};
+pub use system::{copy_permissions, create, create_directory};
 
 #[cfg(unix)]
 mod system {
@@ -13,17 +13,17 @@ mod system {
     use std::path::Path;
 
     /// Creates a private file that must not exist yet.
-    pub(crate) fn create(file: &Path) -> io::Result<File> {
+    pub fn create(file: &Path) -> io::Result<File> {
         File::options().write(true).create_new(true).mode(0o600).open(file)
     }
 
     /// Creates a private directory and its parents. An existing directory is not changed.
-    pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
+    pub fn create_directory(path: &Path) -> io::Result<()> {
         DirBuilder::new().mode(0o700).recursive(true).create(path)
     }
 
     /// Gives `new` the owner and the permissions of `old`.
-    pub(crate) fn copy_permissions(old: &Path, new: &Path) -> io::Result<()> {
+    pub fn copy_permissions(old: &Path, new: &Path) -> io::Result<()> {
         let old = fs::metadata(old)?;
         chown(new, Some(old.uid()), Some(old.gid()))?;
         fs::set_permissions(new, old.permissions())
@@ -42,7 +42,7 @@ mod system {
     use windows_permissions::{LocalBox, SecurityDescriptor, wrappers};
 
     /// Creates a private file that must not exist yet.
-    pub(crate) fn create(file: &Path) -> io::Result<File> {
+    pub fn create(file: &Path) -> io::Result<File> {
         // The file has its inherited ACL at first. Without read sharing, no other process can open
         // it in the meantime. Sharing deletion allows the caller to rename the open file.
         let mut options = File::options();
@@ -53,7 +53,7 @@ mod system {
 
     /// Creates a private directory, whose files inherit its ACL, and its parents. An existing
     /// directory is not changed.
-    pub(crate) fn create_directory(path: &Path) -> io::Result<()> {
+    pub fn create_directory(path: &Path) -> io::Result<()> {
         if path.is_dir() {
             return Ok(());
         }
@@ -62,7 +62,7 @@ mod system {
     }
 
     /// Gives `new` the ACL of `old`.
-    pub(crate) fn copy_permissions(old: &Path, new: &Path) -> io::Result<()> {
+    pub fn copy_permissions(old: &Path, new: &Path) -> io::Result<()> {
         let old = wrappers::GetNamedSecurityInfo(old, SE_FILE_OBJECT, Part::Dacl)?;
         let text = wrappers::ConvertSecurityDescriptorToStringSecurityDescriptor(&old, Part::Dacl)?;
         let is_protected = text.to_string_lossy().starts_with("D:P");

@@ -2,7 +2,6 @@
 
 /// A family of shells with the same quoting rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
 pub enum Shell {
     /// `sh` and its descendants.
     Posix,

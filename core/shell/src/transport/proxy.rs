@@ -9,7 +9,7 @@ use std::fmt;
 
 /// The address and credentials of an HTTP proxy.
 #[derive(Clone, PartialEq, Eq)]
-pub(crate) struct Proxy {
+pub struct Proxy {
     pub(crate) host: String,
     pub(crate) port: u16,
     /// Whether the connection to the proxy itself uses TLS.
@@ -20,17 +20,19 @@ pub(crate) struct Proxy {
 
 /// The value of `connect.proxy-url`.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) enum ProxyUrl {
+pub enum ProxyUrl {
     /// The key is not set, so the environment variables select the proxy.
     #[default]
     Unset,
+    /// No proxy is used, regardless of the environment.
     Off,
+    /// This proxy is used.
     Given(Proxy),
 }
 
 /// Whether and through which proxy the agent connects to the server.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
-pub(crate) enum ProxyChoice {
+pub enum ProxyChoice {
     /// Connect without a proxy.
     #[default]
     Direct,
@@ -90,7 +92,7 @@ impl ProxyUrl {
 
     /// Selects the proxy for a server. `tls` is true if the server URL uses TLS, and `variable`
     /// looks up environment variables.
-    pub(crate) fn choose(
+    pub fn choose(
         &self,
         (host, port): (&str, u16),
         tls: bool,
@@ -124,7 +126,7 @@ impl ProxyUrl {
 }
 
 /// Reads an environment variable of this process, for [`ProxyUrl::choose`].
-pub(crate) fn variable(name: &str) -> Option<String> {
+pub fn variable(name: &str) -> Option<String> {
     Some(std::env::var_os(name)?.to_string_lossy().into_owned())
 }
 

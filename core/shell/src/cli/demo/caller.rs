@@ -14,9 +14,17 @@ pub(super) struct Caller {
     to: SocketAddr,
 }
 
-impl Exchange {
+/// Waits for a response with the demo's timeout, and describes a failure as text.
+pub(super) trait Wait: Sized {
     /// Waits until the partial response satisfies `enough`.
-    pub(super) fn wait(&mut self, enough: impl Fn(&Self) -> bool) -> Result<(), String> {
+    fn wait(&mut self, enough: impl Fn(&Self) -> bool) -> Result<(), String>;
+
+    /// Waits for the complete response.
+    fn finish(self) -> Result<Self, String>;
+}
+
+impl Wait for Exchange {
+    fn wait(&mut self, enough: impl Fn(&Self) -> bool) -> Result<(), String> {
         while !enough(self) {
             if self.is_complete {
                 return Err(format!(
@@ -30,25 +38,8 @@ impl Exchange {
         Ok(())
     }
 
-    /// Waits for the complete response.
-    pub(super) fn finish(mut self) -> Result<Self, String> {
+    fn finish(mut self) -> Result<Self, String> {
         self.wait(|exchange| exchange.is_complete).map(|()| self)
-    }
-
-    /// Returns the response status, or 0 if none has arrived.
-    pub(super) fn status(&self) -> u16 {
-        self.head.as_ref().map_or(0, |head| head.status.as_u16())
-    }
-
-    /// Returns the value of a header or trailer, or an empty string if it is missing.
-    pub(super) fn field(&self, name: &str) -> String {
-        let header = self.head.as_ref().and_then(|head| head.fields.get(name));
-        String::from_utf8_lossy(header.or(self.trailers.get(name)).unwrap_or_default()).into_owned()
-    }
-
-    /// Returns the body as text.
-    pub(super) fn text(&self) -> String {
-        String::from_utf8_lossy(&self.body).into_owned()
     }
 }
 

@@ -1,6 +1,6 @@
 //! The demo's checks. Each check sends real requests and verifies the responses.
 
-use super::caller::{Caller, GRPC};
+use super::caller::{Caller, GRPC, Wait as _};
 use super::setup::Setup;
 use super::tcp;
 use crate::http_client::exchange::Exchange;

@@ -38,7 +38,8 @@ pub(crate) struct ServiceAccess {
 
 impl Agent {
     /// Replaces the values of an `access` key for the listener that is set next.
-    pub(crate) fn set_access<'a>(
+    #[doc(hidden)]
+    pub fn set_access<'a>(
         &mut self,
         key: &str,
         mut values: impl Iterator<Item = &'a str>,
@@ -62,7 +63,8 @@ impl Agent {
 
     /// Requires HTTP Basic authentication for the listener that is set next, and accepts
     /// `credentials`, as `user:password`. The error never quotes them.
-    pub(crate) fn add_user(&mut self, credentials: &str) -> Result<(), String> {
+    #[doc(hidden)]
+    pub fn add_user(&mut self, credentials: &str) -> Result<(), String> {
         if self.access.users_file.is_some() {
             return Err("conflicts with service.access.users-file; set only one of them".into());
         }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 /// A folder that a listener or a route serves.
 #[derive(Clone, Debug)]
-pub(crate) struct Folder {
+pub struct Folder {
     pub(crate) site: Site,
     /// The index of the folder's in-process service. Until the folder's server has been started,
     /// no service has this index.
@@ -26,7 +26,7 @@ pub(crate) struct Folder {
 impl Folder {
     /// Returns whether a service address is a path. A bare name never is, so that a forgotten port
     /// cannot publish a folder that is named like the endpoint.
-    pub(crate) fn is_path(addr: &str) -> bool {
+    pub fn is_path(addr: &str) -> bool {
         let path = Path::new(addr);
         let is_explicit = path.has_root() || path.starts_with(".") || path.starts_with("..");
         is_explicit
@@ -34,7 +34,7 @@ impl Folder {
     }
 
     /// Checks that a path names a folder that can be served.
-    pub(crate) fn parse(addr: &str) -> Result<Self, String> {
+    pub fn parse(addr: &str) -> Result<Self, String> {
         if !cfg!(feature = "cli") {
             return Err("serving a folder requires the cli feature".into());
         }
@@ -78,11 +78,8 @@ impl Folder {
 
 impl Agent {
     /// Replaces all listeners with one that serves `folder`. `listener` has a placeholder service.
-    pub(crate) fn set_only_folder(
-        &mut self,
-        listener: Listener,
-        folder: Folder,
-    ) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn set_only_folder(&mut self, listener: Listener, folder: Folder) -> Result<(), Refusal> {
         self.http_version = HttpVersion::Http1;
         self.set_only_listener(listener, false)?;
         self.folders.insert(0, folder);
@@ -90,7 +87,8 @@ impl Agent {
     }
 
     /// Makes the only listener serve its folder as a single-page app.
-    pub(crate) fn set_spa(&mut self) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn set_spa(&mut self) -> Result<(), Refusal> {
         let why = "--spa requires a folder as SERVICE; for a route, write --route /app=./dist,spa";
         self.folders.get_mut(&0).ok_or_else(|| Refusal(why.into()))?.site.spa = true;
         Ok(())

@@ -20,7 +20,7 @@ pub(super) struct GateKeys {
 
 /// The gates of all listeners, and the secrets of their links.
 #[derive(Clone, Default, Debug)]
-pub(crate) struct Gates {
+pub struct Gates {
     /// By index in `settings.listeners`.
     keys: BTreeMap<usize, GateKeys>,
     /// Listeners that share an endpoint also share its requests, and so need the same link.
@@ -67,7 +67,7 @@ impl Gates {
     }
 
     /// Returns whether any listener has a private link.
-    pub(crate) fn has_links(&self) -> bool {
+    pub fn has_links(&self) -> bool {
         !self.secrets.is_empty()
     }
 

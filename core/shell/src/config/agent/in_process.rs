@@ -18,7 +18,8 @@ pub(crate) struct InProcessServices {
 
 impl Agent {
     /// Builds a listener with a placeholder service, for [`Self::serve_in_process`].
-    pub(crate) fn in_process_listener(endpoint: &str) -> Result<Listener, Refusal> {
+    #[doc(hidden)]
+    pub fn in_process_listener(endpoint: &str) -> Result<Listener, Refusal> {
         Ok(listener(endpoint, "localhost:80")?.0)
     }
 

@@ -8,14 +8,14 @@ use pico_core::internal::capture::CaptureOptions;
 
 /// The values of `inspect` and `inspector.*`.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct InspectorSettings {
+pub struct InspectorSettings {
     /// Whether to run the inspector, or `None` to let the command decide.
-    pub(crate) enabled: Option<bool>,
+    pub enabled: Option<bool>,
     /// The port to listen on, or `None` for the first free port from 4040.
-    pub(crate) port: Option<u16>,
+    pub port: Option<u16>,
     /// The port on which the inspector listens, once it does.
-    pub(crate) bound: Option<u16>,
-    pub(crate) body_bytes: usize,
+    pub bound: Option<u16>,
+    pub body_bytes: usize,
     memory_bytes: usize,
 }
 
@@ -30,7 +30,7 @@ impl InspectorSettings {
     }
 
     /// Returns the memory that the batches leave for stored requests.
-    pub(crate) const fn store_bytes(&self) -> usize {
+    pub const fn store_bytes(&self) -> usize {
         self.memory_bytes / 4 * 3
     }
 

@@ -14,7 +14,7 @@ use pico_core::agent::{Server, TUNNELS_MAX};
 use std::net::SocketAddr;
 
 /// All configuration keys of `pico agent`, grouped by topic.
-pub(crate) static KEYS: Keys<Agent> = Keys {
+pub static KEYS: Keys<Agent> = Keys {
     groups: &[
         ("Server connection", SERVER),
         ("Server TLS", client_tls!("connect.tls", tls)),

@@ -70,7 +70,8 @@ pub(super) fn is_key(name: &str) -> bool {
 
 impl Agent {
     /// Adds a route, as `PATH=SERVICE` with options, to the listener that is set next.
-    pub(crate) fn add_route_flag(&mut self, text: &str) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn add_route_flag(&mut self, text: &str) -> Result<(), Refusal> {
         let mut draft = self.new_route(None);
         draft.set_all(text).map_err(|why| flag_error(&why))?;
         self.routes.flags.push(draft);

@@ -54,7 +54,8 @@ impl TcpListeners {
 
 impl Agent {
     /// Replaces all listeners with a TCP listener.
-    pub(crate) fn set_only_tcp_listener(&mut self, listener: Listener) -> Result<(), Refusal> {
+    #[doc(hidden)]
+    pub fn set_only_tcp_listener(&mut self, listener: Listener) -> Result<(), Refusal> {
         if !matches!(self.http_version, HttpVersion::Auto | HttpVersion::Tcp) {
             return Err(Refusal("service.protocol: pico agent tcp supports only tcp".into()));
         }
@@ -147,7 +148,7 @@ impl Agent {
 }
 
 /// Builds a TCP listener from the `ENDPOINT` and `SERVICE` arguments.
-pub(crate) fn tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
+pub fn tcp_listener(endpoint: &str, addr: &str) -> Result<Listener, Refusal> {
     let (endpoint, service) = super::arguments(tcp_endpoint(endpoint), tcp_service(addr))?;
     Ok(Listener { endpoint, service, host_header: HostHeader::Keep })
 }
@@ -159,7 +160,7 @@ pub(super) fn proxy_protocol(text: &str) -> Result<Option<ProxyProtocol>, String
 }
 
 /// Parses the ID of a TCP endpoint.
-pub(crate) fn tcp_endpoint(text: &str) -> Result<EndpointId, String> {
+pub fn tcp_endpoint(text: &str) -> Result<EndpointId, String> {
     let id = endpoint_id(text)?;
     let wrong = "the ID of a TCP endpoint has at most 123 characters and does not start with '~'";
     id.tcp_key().map(|_| id).ok_or_else(|| wrong.into())

@@ -19,9 +19,9 @@ use std::sync::Arc;
 
 /// The validated settings of a node that obtains certificates from an ACME CA.
 #[derive(Clone, Debug)]
-pub(crate) struct Acme {
+pub struct Acme {
     /// The names in `acme.domains`, in lowercase and without repetitions.
-    pub(crate) domains: Vec<String>,
+    pub domains: Vec<String>,
     pub(crate) email: Option<String>,
     pub(crate) directory: String,
     pub(crate) root_cas: Option<PathBuf>,
@@ -29,8 +29,9 @@ pub(crate) struct Acme {
     /// The key ID and the HMAC key for external account binding.
     pub(crate) external_account: Option<(String, Secret)>,
     /// The listen address of the DNS responder.
-    pub(crate) dns_address: Option<SocketAddr>,
-    pub(crate) name_server: Option<String>,
+    pub dns_address: Option<SocketAddr>,
+    /// The host name of the DNS responder.
+    pub name_server: Option<String>,
     /// The program that publishes DNS records, and its first arguments. Empty if there is none.
     pub(crate) dns_command: Vec<String>,
     /// The directory that receives a copy of each certificate and its key.
@@ -273,7 +274,7 @@ impl Server {
 
 impl Acme {
     /// Returns whether the CA is known to refuse names that cannot exist in the public DNS.
-    pub(crate) fn has_public_ca(&self) -> bool {
+    pub fn has_public_ca(&self) -> bool {
         self.directory == LETS_ENCRYPT
     }
 

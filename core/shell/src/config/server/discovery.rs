@@ -8,7 +8,7 @@ use std::path::Path;
 /// Collects the sources of `pico server`. Without a named file, they include `pico.yaml` in the
 /// working directory, because a node that ignored the file of `pico init` would accept any agent.
 #[cfg_attr(not(unix), expect(clippy::unnecessary_wraps, reason = "only Unix checks the owner"))]
-pub(crate) fn server_sources(matches: &ArgMatches) -> Result<Sources, Refusal> {
+pub fn server_sources(matches: &ArgMatches) -> Result<Sources, Refusal> {
     let mut sources = SERVER_KEYS.sources(matches);
     if sources.file.is_some() {
         return Ok(sources);
@@ -29,7 +29,7 @@ pub(crate) fn server_sources(matches: &ArgMatches) -> Result<Sources, Refusal> {
 }
 
 /// Returns whether the working directory has a file that `pico server` would read.
-pub(crate) fn has_server_file() -> bool {
+pub fn has_server_file() -> bool {
     Path::new(FILE_NAME).is_file() && is_for_server()
 }
 
@@ -60,6 +60,6 @@ fn check_owner() -> Result<(), Refusal> {
 }
 
 /// The name of the configuration file that `pico init` writes.
-pub(crate) const FILE_NAME: &str = "pico.yaml";
+pub const FILE_NAME: &str = "pico.yaml";
 /// The configuration directory of the Debian package and the systemd units.
-pub(crate) const SYSTEM_DIRECTORY: &str = "/etc/pico";
+pub const SYSTEM_DIRECTORY: &str = "/etc/pico";

@@ -16,7 +16,7 @@ use pico_core::routing::PublicUrl;
 use std::net::SocketAddr;
 
 /// All configuration keys of `pico server`, grouped by topic.
-pub(crate) static KEYS: Keys<Server> = Keys {
+pub static KEYS: Keys<Server> = Keys {
     groups: &[
         ("Proxy port", PROXY),
         ("Proxy timeouts", PROXY_TIMEOUTS),

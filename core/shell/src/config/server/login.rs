@@ -144,7 +144,8 @@ impl Server {
     }
 
     /// Returns the URL to register at the provider, if there is a provider.
-    pub(crate) fn login_callback(&self) -> Option<String> {
+    #[doc(hidden)]
+    pub fn login_callback(&self) -> Option<String> {
         self.login.as_ref().and(self.public_url()).as_ref().map(login::callback_url)
     }
 

@@ -44,7 +44,7 @@ pub(crate) fn service() -> (Dialer, Listener) {
 }
 
 /// Creates a connection that is already established. `peer` is the address that the stream reports.
-pub(crate) fn pair(peer: SocketAddr) -> (DriverEnd, Stream) {
+pub fn pair(peer: SocketAddr) -> (DriverEnd, Stream) {
     let (driver, stream) = pipe::new(peer);
     stream.accept();
     (driver, stream)

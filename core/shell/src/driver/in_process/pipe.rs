@@ -27,7 +27,7 @@ pub struct Stream {
 /// The driver's end of an in-process connection. Dropping it resets the connection, unless its
 /// output has been finished.
 #[derive(Debug)]
-pub(crate) struct DriverEnd(Pipe);
+pub struct DriverEnd(Pipe);
 
 #[derive(Clone, Default, Debug)]
 struct Pipe(Arc<Mutex<State>>);

@@ -11,7 +11,7 @@ use pico_core::Instant;
 use pico_core::host::{Action, App, Event, Held, Input, Io, Raw};
 use pico_core::id::ConnId;
 use relay::{Key, Kind};
-pub(crate) use runner::BalancerThread;
+pub use runner::BalancerThread;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -211,7 +211,6 @@ const BUFFER_MAX: usize = 64 * 1024;
 const CONNS_MAX: usize = 1 << 17;
 
 /// The request of a readiness probe, for a node's admin port.
-pub(crate) const PROBE_REQUEST: &[u8] =
-    b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
+pub const PROBE_REQUEST: &[u8] = b"GET /ready HTTP/1.1\r\nHost: node\r\nConnection: close\r\n\r\n";
 /// The start of the response if the node is ready.
-pub(crate) const PROBE_READY: &[u8] = b"HTTP/1.1 200 ";
+pub const PROBE_READY: &[u8] = b"HTTP/1.1 200 ";

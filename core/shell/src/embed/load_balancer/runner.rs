@@ -10,17 +10,17 @@ use std::net::{SocketAddr, TcpListener};
 use std::time::Duration;
 
 /// Handle to a running load balancer.
-pub(crate) struct BalancerThread {
+pub struct BalancerThread {
     /// The address that clients connect to.
-    pub(crate) proxy: SocketAddr,
+    pub proxy: SocketAddr,
     /// The address that agents connect to.
-    pub(crate) upstream: SocketAddr,
+    pub upstream: SocketAddr,
     balancer: MachineThread<()>,
 }
 
 impl BalancerThread {
     /// Starts forwarding connections from the two listeners to `backends`.
-    pub(crate) fn start<P: Platform>(
+    pub fn start<P: Platform>(
         proxy: TcpListener,
         upstream: TcpListener,
         backends: Vec<Backend>,
@@ -34,7 +34,7 @@ impl BalancerThread {
     }
 
     /// Stops the load balancer, dropping its open connections, and waits for its thread to exit.
-    pub(crate) fn stop(self) -> io::Result<()> {
+    pub fn stop(self) -> io::Result<()> {
         self.balancer.send(());
         self.balancer.join()
     }

@@ -27,7 +27,7 @@ use std::time::Duration;
 use table::{Difference, Entry, Table};
 
 /// How to reload an agent's configuration.
-pub(crate) struct Reload {
+pub struct Reload {
     /// The configuration file.
     pub(crate) file: PathBuf,
     /// The effective value of each key at startup.
@@ -43,9 +43,12 @@ type Notify = dyn Fn(&Agent, &[(Change, &ListenerOptions)]) + Send + Sync;
 
 /// What a reload does to a listener.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Change {
+pub enum Change {
+    /// The listener is new.
     Added,
+    /// The listener is replaced.
     Changed,
+    /// The listener is drained.
     Removed,
 }
 

@@ -39,7 +39,8 @@ pub struct ClientTls {
 /// The TLS configuration and server name for connections to one host.
 #[derive(Clone)]
 pub struct Profile {
-    pub(crate) config: Arc<ReloadedConfig>,
+    #[doc(hidden)]
+    pub config: Arc<ReloadedConfig>,
     pub(crate) name: ServerName<'static>,
 }
 
@@ -52,7 +53,8 @@ impl Profile {
     }
 
     /// Loads the files that `tls` names, for connections to `host`.
-    pub(crate) fn open(tls: &ClientTls, host: &str) -> Result<Self, Vec<String>> {
+    #[doc(hidden)]
+    pub fn open(tls: &ClientTls, host: &str) -> Result<Self, Vec<String>> {
         Self::open_with(tls, host, &SuppliedTls::default())
     }
 
@@ -88,8 +90,8 @@ impl fmt::Debug for Profile {
 }
 
 /// A rustls client configuration that is reloaded when its files change.
-pub(crate) struct ReloadedConfig {
-    pub(crate) tls: ClientTls,
+pub struct ReloadedConfig {
+    pub tls: ClientTls,
     /// A name that a certificate may have instead of the name that is sent as SNI.
     pub(crate) alias: Option<ServerName<'static>>,
     /// Whether it has settings from a [`SuppliedTls`], and so must not be used for other hosts.

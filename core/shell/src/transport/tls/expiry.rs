@@ -7,7 +7,7 @@ use webpki::{EndEntityCert, KeyUsage};
 
 /// The deadlines of one or more certificates, in Unix seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Expiry {
+pub struct Expiry {
     /// The earliest expiry time.
     pub(crate) at: u64,
     /// The earliest time at which a renewal is overdue.
@@ -16,9 +16,12 @@ pub(crate) struct Expiry {
 
 /// How urgently a certificate needs to be renewed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Urgency {
+pub enum Urgency {
+    /// The certificate needs no attention.
     Fresh,
+    /// The certificate should already have been renewed.
     Overdue,
+    /// The certificate has expired.
     Expired,
 }
 
@@ -59,7 +62,7 @@ impl Expiry {
 
 /// Returns the start and the end of a certificate's validity in Unix seconds, or `None` if webpki
 /// rejects the certificate or its dates.
-pub(crate) fn validity(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
+pub fn validity(certificate: &CertificateDer<'_>) -> Option<(u64, u64)> {
     // webpki exposes the dates only in errors, so check at the earliest and the latest time.
     let check = |at| check_dates(certificate, UnixTime::since_unix_epoch(at));
     let Err(CertificateError::ExpiredContext { not_after, .. }) = check(Duration::MAX) else {

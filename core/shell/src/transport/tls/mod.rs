@@ -15,11 +15,11 @@ mod supplied;
 #[cfg(test)]
 mod tests;
 mod verifier;
-pub(crate) mod x509;
+pub mod x509;
 
 pub(crate) use client::ReloadedConfig;
 pub use client::{ClientTls, Profile};
-pub(crate) use expiry::{Expiry, Urgency, validity};
+pub use expiry::{Expiry, Urgency, validity};
 pub use files::{ClientAuth, Files};
 pub(crate) use managed::{ManagedCertificate, ManagedCertificates};
 pub(crate) use pair::Summary;

@@ -4,7 +4,7 @@
 use rustls::pki_types::{SubjectPublicKeyInfoDer, alg_id};
 
 /// Returns the public key of a certificate of any X.509 version, whatever its extensions.
-pub(crate) fn public_key(certificate: &[u8]) -> Option<SubjectPublicKeyInfoDer<'static>> {
+pub fn public_key(certificate: &[u8]) -> Option<SubjectPublicKeyInfoDer<'static>> {
     field(certificate, PUBLIC_KEY).map(Into::into)
 }
 

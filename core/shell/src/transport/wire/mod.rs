@@ -10,7 +10,7 @@ mod connect;
 mod handshakes;
 mod inbox;
 mod noise;
-pub(crate) mod preface;
+pub mod preface;
 mod tls;
 mod under_tls;
 
