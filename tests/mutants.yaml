@@ -206,12 +206,12 @@
   replace: let _ = left;
   killed-by: { tests: [rpc::slow_link] }
 - name: light-traffic-shortens-the-kernel-queue
-  file: core/shell/src/sys/send_tuning.rs
+  file: core/io/src/sys/send_tuning.rs
   find: if self.blocked {
   replace: if self.blocked || count > 0 {
   killed-by: { tests: [driver::send_tuning] }
 - name: loopback-tunnel-is-tuned
-  file: core/shell/src/sys/send_tuning.rs
+  file: core/io/src/sys/send_tuning.rs
   find: peer.to_canonical().is_loopback()
   replace: peer.is_unspecified()
   killed-by: { tests: [driver::send_tuning] }
@@ -1242,7 +1242,7 @@
   replace: "!is_by_peer && call"
   killed-by: { tests: [server::tcp] }
 - name: departed-tcp-peer-is-never-reported
-  file: core/shell/src/driver/sockets.rs
+  file: core/io/src/driver/sockets.rs
   find: "waited >= how.timeout(has_ended)"
   replace: "waited < how.timeout(has_ended)"
   killed-by: { tests: [e2e::forward::sockets::tokio::peer_that_leaves] }
@@ -1751,7 +1751,7 @@
   replace: "if"
   killed-by: { tests: [server::outages] }
 - name: last-write-does-not-wait-for-close-notify
-  file: core/shell/src/transport/wire/channel.rs
+  file: core/io/src/transport/wire/channel.rs
   find: self.sealed == unsent
   replace: self.sealed > unsent
   killed-by: { tests: [wire::tls] }

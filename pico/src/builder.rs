@@ -2,7 +2,9 @@
 
 use crate::runtime::{self, Platform};
 use crate::{Client, Error, ErrorKind};
-use pico_shell::internal::embed::{self, ClientOptions, SuppliedTls};
+use pico_io::embed;
+use pico_io::embed::ClientOptions;
+use pico_io::transport::tls::SuppliedTls;
 use std::fmt::{self, Display};
 use std::path::Path;
 use std::sync::Arc;

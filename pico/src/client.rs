@@ -1,7 +1,7 @@
 //! The client, which serves endpoints and connects to them.
 
 use crate::{ClientBuilder, EndpointBuilder, Error, Events, Listener, Stream};
-use pico_shell::internal::embed;
+use pico_io::embed;
 
 /// A client of a Pico server, which serves endpoints and connects to TCP endpoints.
 ///

@@ -1,7 +1,8 @@
 //! The options of one endpoint.
 
 use crate::{Error, Forwarding, Listener};
-use pico_shell::internal::embed::{self, EndpointOptions, Protocol};
+use pico_io::embed;
+use pico_io::embed::{EndpointOptions, Protocol};
 use std::fmt::{self, Display};
 
 /// Configures one endpoint, and brings it online. Create it with

@@ -63,7 +63,7 @@ pub use listener::Listener;
 #[cfg(feature = "axum")]
 pub use listener::PeerAddr;
 #[doc(inline)]
-pub use pico_shell::internal::embed::{Error, ErrorKind, Event, Events};
+pub use pico_io::embed::{Error, ErrorKind, Event, Events};
 /// rustls 0.23, whose configuration [`ClientBuilder::tls_config`] accepts.
 pub use rustls;
 pub use server::{Server, ServerBuilder};

@@ -1,8 +1,8 @@
 //! The listener of an endpoint.
 
 use crate::{Error, ErrorKind, Stream};
-use pico_shell::internal::embed::Tunnel;
-use pico_shell::internal::in_process;
+use pico_io::driver::in_process;
+use pico_io::embed::Tunnel;
 use std::future::poll_fn;
 use std::io;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! The runtime of Pico's threads, and the execution of the program's token callback.
 
-use pico_shell::internal::embed::{TokenCallback, TokenFuture};
+use pico_io::embed::{TokenCallback, TokenFuture};
 use std::sync::Arc;
 #[cfg(feature = "tokio")]
 use tokio::runtime::Handle;

@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::runtime::{self, Platform};
-use pico_shell::internal::embed::Node;
+use pico_io::embed::Node;
 use std::fmt::{self, Display};
 use std::net::SocketAddr;
 use std::path::Path;

@@ -1,6 +1,7 @@
 //! A connection through a tunnel.
 
-use pico_shell::internal::{embed, in_process};
+use pico_io::driver::in_process;
+use pico_io::embed;
 use std::io::{self, IoSlice};
 use std::net::SocketAddr;
 use std::pin::Pin;

@@ -13,7 +13,7 @@
 
 use crate::runtime::{self, Platform};
 use crate::{Client, ClientBuilder, Error, ErrorKind, Server, ServerBuilder};
-use pico_shell::internal::embed::Front;
+use pico_io::embed::Front;
 use std::net::SocketAddr;
 
 /// One or more nodes behind a load balancer, whose single port serves both clients and agents.

@@ -11,7 +11,7 @@ use core::cell::RefCell;
 use core::time::Duration;
 use pico_core::Dice;
 use pico_core::internal::records::Record;
-use pico_shell::internal::{FileSystem, StateDir};
+use pico_io::state::{FileSystem, StateDir};
 use std::collections::{BTreeMap, VecDeque};
 use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};

@@ -6,8 +6,8 @@ use core::time::Duration;
 use pico_core::host::{Action, Host, Input, Port, Wire};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Machine, Outbox};
-pub use pico_shell::balancer::Backend;
-use pico_shell::balancer::Balancer as Inner;
+pub use pico_io::embed::load_balancer::Backend;
+use pico_io::embed::load_balancer::Balancer as Inner;
 use std::collections::BTreeMap;
 
 /// A load balancer that records every connection it accepts.

@@ -3,7 +3,7 @@
 use crate::run::simulated;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_shell::clock::Clock;
+use pico_io::sys::clock::Clock;
 use std::io::{self, IsTerminal as _, Write as _};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;

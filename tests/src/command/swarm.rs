@@ -12,7 +12,7 @@ use crate::sometimes::{self, Point, Reached};
 use clap::Args;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_shell::clock::Clock;
+use pico_io::sys::clock::Clock;
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 use std::io::{self, IsTerminal as _, Write as _};

@@ -4,7 +4,7 @@
 //! of a page's content security policy, which stays in force for the page itself.
 
 use super::{PATIENCE, Process, skip_without};
-use pico_shell::Clock;
+use pico_io::sys::clock::Clock;
 use serde_json::{Value, json};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};

@@ -253,7 +253,7 @@ pub fn until(what: &str, mut holds: impl FnMut() -> bool) {
 /// Polls until `find` returns a value. Panics after [`PATIENCE`].
 #[track_caller]
 pub fn until_some<T>(what: &str, mut find: impl FnMut() -> Option<T>) -> T {
-    let clock = pico_shell::Clock::start();
+    let clock = pico_io::sys::clock::Clock::start();
     let end = clock.now() + PATIENCE;
     loop {
         if let Some(found) = find() {

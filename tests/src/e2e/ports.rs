@@ -3,7 +3,7 @@
 //! Agents and nodes keep reconnecting to a node that has exited. If the operating system gave that
 //! node's ports to another test, the other test would receive unexpected connections.
 
-use pico_shell::listen;
+use pico_io::sys::listen;
 use socket2::Socket;
 use std::cell::RefCell;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};

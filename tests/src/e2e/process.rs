@@ -1,7 +1,7 @@
 //! Runs a child process, captures its output, and kills it on drop.
 
 use super::PATIENCE;
-use pico_shell::Clock;
+use pico_io::sys::clock::Clock;
 use std::io::{BufRead, BufReader, Read, Write as _};
 use std::process::{Child, ChildStdin, Command, ExitStatus, Stdio};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};

@@ -1,7 +1,7 @@
 //! Fuzzes the decoding of invites, which nodes accept in place of tokens.
 
 use data_encoding::HEXLOWER;
-use pico_shell::internal::invite::{redact, seal, tokens};
+use pico_io::parse::invite::{redact, seal, tokens};
 
 /// Decodes `data` as text, as the fields of an invite, and as the text that follows a valid invite.
 pub(super) fn run(data: &[u8]) {

@@ -7,7 +7,7 @@ use crate::tls::surround;
 use bytes::{Buf as _, BytesMut};
 use pico_core::note::Distrust;
 use pico_core::{Outbox, Wall};
-use pico_shell::wire::{Event, Session as _, Tls};
+use pico_io::transport::wire::{Event, Session as _, Tls};
 
 /// The observed result of a TLS session: the data that it delivered, and whether and why it ended.
 #[derive(PartialEq, Eq, Debug, Default)]

@@ -8,7 +8,7 @@ use pico_core::gossip::{Key, Ring};
 use pico_core::host::{self, Port};
 use pico_core::note::Distrust;
 use pico_core::{Outbox, Seed, Wall};
-use pico_shell::wire::{Event, Session, Tls, Wire, Wires};
+use pico_io::transport::wire::{Event, Session, Tls, Wire, Wires};
 
 /// One end of the encrypted connection.
 pub(super) struct End {

@@ -15,8 +15,9 @@ use core::net::SocketAddr;
 use pico_core::host::{Address, Fault, Host, Input, Notice, Port};
 use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side};
 use pico_core::{Instant, Outbox, Wall, settle};
-use pico_shell::internal::scheduler::{BURST, Scheduler, Slot, Token};
-use pico_shell::wire::{Channel, Origin, PendingHandshakes, Wires};
+use pico_io::driver::ready::Token;
+use pico_io::driver::sockets::scheduler::{BURST, Scheduler, Slot};
+use pico_io::transport::wire::{Channel, Origin, PendingHandshakes, Wires};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A state machine together with the driver state that holds its sockets.

@@ -9,8 +9,9 @@ use core::mem;
 use pico_core::Outbox;
 use pico_core::host::{Fault, Host, Input};
 use pico_core::id::ConnId;
-use pico_shell::internal::scheduler::{Io, Scheduler, Slot, Token};
-use pico_shell::wire::{Channel, Event, Origin, Stop};
+use pico_io::driver::ready::Token;
+use pico_io::driver::sockets::scheduler::{Io, Scheduler, Slot};
+use pico_io::transport::wire::{Channel, Event, Origin, Stop};
 
 /// The readiness of a socket, as a runtime would track it.
 #[derive(Default, Debug)]

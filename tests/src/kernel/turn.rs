@@ -17,8 +17,10 @@ use pico_core::host::{self, Action, Address, DATAGRAM_MAX, Fault, Host, Input};
 use pico_core::id::{AskId, ConnId};
 use pico_core::note::Distrust;
 use pico_core::{Instant, Outbox, Turn};
-use pico_shell::internal::scheduler::{self, Slot, Token};
-use pico_shell::wire::{self, Channel, Stop};
+use pico_io::driver::ready::Token;
+use pico_io::driver::sockets::scheduler;
+use pico_io::driver::sockets::scheduler::Slot;
+use pico_io::transport::wire::{self, Channel, Stop};
 
 /// The context for one turn of one state machine's driver.
 pub(super) struct DriverTurn<'a, L> {

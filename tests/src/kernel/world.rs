@@ -20,7 +20,7 @@ use pico_core::gossip::Ring;
 use pico_core::host::{Address, Host, Notice, Port};
 use pico_core::note::Note;
 use pico_core::{Instant, Seed};
-use pico_shell::wire::Wires;
+use pico_io::transport::wire::Wires;
 use std::collections::BTreeMap;
 
 mod accessors;

@@ -265,7 +265,7 @@ impl Subject for Worker {
             agents_at_proxy: true,
             ..Settings::default()
         };
-        let write = Some(pico_shell::admin::write as status::Write);
+        let write = Some(pico_io::admin::write as status::Write);
         let settings =
             Arc::new(Settings { write, shortcut_requests: shortcuts.into(), ..settings });
         let machine = Assembly::bare(1, Arc::clone(&settings)).worker(now, ME, &Seed::from_u64(3));

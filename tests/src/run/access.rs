@@ -16,7 +16,8 @@ use pico_core::internal::server::{Message, Options, ToDriver, ToNode, ToWorker};
 use pico_core::quotas::Quotas;
 use pico_core::server::Settings;
 use pico_core::{Dice, Instant, Seed};
-use pico_shell::internal::preface::{self, Passthrough, ProxyProtocol};
+use pico_io::run::prefaces;
+use pico_io::transport::wire::preface::{Passthrough, ProxyProtocol};
 use std::sync::Arc;
 
 /// A period in which a node had one version of the rules.
@@ -110,7 +111,7 @@ impl Run {
             self.world.update_wires(*worker, |wires| {
                 let passthrough = Arc::clone(&passthrough);
                 let (options, ports) = (Options::default(), fixed_ports.clone());
-                preface::install(wires, settings, &options, headers, ports, passthrough)
+                prefaces::install(wires, settings, &options, headers, ports, passthrough)
             });
         }
         for (recipient, part) in [(Recipient::Passwords, "hasher"), (Recipient::Preface, "preface")]

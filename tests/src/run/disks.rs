@@ -14,7 +14,7 @@ use pico_core::internal::host::Recipient;
 use pico_core::internal::records::Batch;
 use pico_core::internal::server::{Message, Stored, ToDriver, ToNode};
 use pico_core::{Instant, Seed};
-use pico_shell::internal::StateDir;
+use pico_io::state::StateDir;
 use std::collections::{BTreeMap, VecDeque};
 
 /// The disk of each node's host, and the latest writer on that host.

@@ -53,7 +53,7 @@ use pico_core::id::ConnId;
 use pico_core::internal::agent::Agent;
 use pico_core::internal::server::Node;
 use pico_core::{Instant, Seed};
-use pico_shell::tls::TlsPort;
+use pico_io::transport::tls::TlsPort;
 use schedule::Schedule;
 use std::collections::BTreeMap;
 use std::sync::Arc;

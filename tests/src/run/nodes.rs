@@ -43,7 +43,7 @@ impl Run {
             shortcut_requests: shape.shortcut_requests,
             drain_delay: shape.drain_delay.0,
             grace_period: shape.grace_period.0,
-            write: Some(pico_shell::admin::write),
+            write: Some(pico_io::admin::write),
             redirect: shape.acme.then_some(PORTS[0].1),
             ..self.access_settings(member)
         });
@@ -65,7 +65,7 @@ impl Run {
             history: shape.history.then(super::history::options),
             management: true,
             endpoint_metrics: usize::MAX,
-            render: Renderer::Detailed(pico_shell::admin::render),
+            render: Renderer::Detailed(pico_io::admin::render),
         };
         let mut restored = None;
         let mut machines = vec![self.world.add_machine(place, name, |seed, now| {

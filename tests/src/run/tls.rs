@@ -7,8 +7,8 @@ use crate::kernel::{MachineId, START_UNIX_SECS};
 use crate::tls::{self, Term};
 use pico_core::Wall;
 use pico_core::host::Wire;
-use pico_shell::tls::{Profile, TlsPort};
-use pico_shell::wire::DialProfile;
+use pico_io::transport::tls::{Profile, TlsPort};
+use pico_io::transport::wire::DialProfile;
 use std::sync::Arc;
 
 impl Run {

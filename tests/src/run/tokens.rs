@@ -7,8 +7,8 @@ use core::time::Duration;
 use pico_core::gossip::Key;
 use pico_core::host::{Address, Port};
 use pico_core::internal::agent;
-use pico_shell::auth::{AuthPort, sign};
-use pico_shell::internal::Verifier;
+use pico_io::auth::verifier::Verifier;
+use pico_io::auth::{AuthPort, sign};
 use serde_json::json;
 
 /// The tokens that a client can present.

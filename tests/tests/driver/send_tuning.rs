@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use pico_core::Instant;
-use pico_shell::internal::SendTuning;
+use pico_io::sys::send_tuning::SendTuning;
 use socket2::{SockRef, Socket};
 use std::io::IoSlice;
 use std::net::{IpAddr, TcpListener, TcpStream};

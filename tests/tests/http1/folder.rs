@@ -1,7 +1,8 @@
 //! Properties of the decisions that the folder server makes (`spec/folder.md`).
 
 use pico_core::head::Fields;
-use pico_shell::internal::folder::{Selection, Target, Version, encode, select};
+use pico_io::folder::conditions::{Selection, Version, select};
+use pico_io::folder::target::{Target, encode};
 use proptest::prelude::*;
 use std::path::{Component, Path};
 

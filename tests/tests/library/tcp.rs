@@ -2,8 +2,10 @@
 
 use crate::kit::run;
 use pico::testing::Cluster;
+use pico_io::embed;
+use pico_io::embed::{ClientOptions, EndpointOptions, Protocol};
+use pico_io::transport::tls::SuppliedTls;
 use pico_runtime_async_std::AsyncStd;
-use pico_shell::internal::embed::{self, ClientOptions, EndpointOptions, Protocol, SuppliedTls};
 use pico_sim::e2e::PATIENCE;
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::sync::Arc;

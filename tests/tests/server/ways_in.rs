@@ -188,7 +188,7 @@ fn every_key_is_classified() {
         section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next())
     };
     let agent = keys_of("`pico agent`").filter(|key| key.starts_with("service.access."));
-    let mut keys: Vec<&str> = pico_shell::internal::rule_keys();
+    let mut keys: Vec<&str> = pico_io::config::endpoints::rule_keys();
     keys.extend(keys_of("`pico server`").chain(agent));
     let listed = [names("guard", 0), names("way", 1), names("purpose", 1)].concat();
     let covers = |name: &str, key: &str| {

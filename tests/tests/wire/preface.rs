@@ -8,7 +8,7 @@ use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, Side};
 use pico_core::note::Distrust;
 use pico_core::{Instant, Outbox};
-use pico_shell::internal::preface::{Facts, Preface, Rejection, Verdict};
+use pico_io::transport::wire::preface::{Facts, Preface, Rejection, Verdict};
 use pico_shell::tls::TlsPort;
 use pico_shell::wire::{
     Channel, Event, Origin, PendingHandshakes, Session as _, Socket, Stop, Tls, Wire, Wires,

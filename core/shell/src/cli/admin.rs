@@ -2,19 +2,19 @@
 
 use super::admin_target::{self, AdminTarget, Credentials, Source, TENANT_API, no_admin_access};
 use super::{option, tls};
-use crate::config::Refusal;
-use crate::http_client::{Client, Error, Request, Url};
-use crate::log::tls::last_outbound_rejection;
-use crate::log::{self, escape};
-use crate::parse::address::{format_host_port, split_tls};
-use crate::parse::secret;
-use crate::run::Failure;
-use crate::sys::platform::Platform;
-use crate::transport::tls::ClientTls;
 use clap::{Arg, ArgMatches, ValueHint};
 use http::Method;
 use pico_core::Reason;
 use pico_core::internal::api;
+use pico_io::config::Refusal;
+use pico_io::http_client::{Client, Error, Request, Url};
+use pico_io::log::tls::last_outbound_rejection;
+use pico_io::log::{self, escape};
+use pico_io::parse::address::{format_host_port, split_tls};
+use pico_io::parse::secret;
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
+use pico_io::transport::tls::ClientTls;
 use std::io;
 use std::time::Duration;
 

@@ -2,15 +2,15 @@
 
 use super::local_node::{self, LocalNode};
 use super::token::issue_token;
-use crate::auth::has_audience;
-use crate::auth::token::{self, ADMIN};
-use crate::config::{Profile, Refusal, Selection, has_server_file};
-use crate::log;
-use crate::parse::address::split_tls;
-use crate::transport::tls::ClientTls;
 use clap::{Arg, ArgMatches};
 use pico_core::gossip::Key;
 use pico_core::internal::management::is_credential;
+use pico_io::auth::has_audience;
+use pico_io::auth::token::{self, ADMIN};
+use pico_io::config::{Profile, Refusal, Selection, has_server_file};
+use pico_io::log;
+use pico_io::parse::address::split_tls;
+use pico_io::transport::tls::ClientTls;
 use serde_json::json;
 use std::env;
 use std::io;

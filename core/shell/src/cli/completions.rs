@@ -1,9 +1,9 @@
 //! `pico completions`: generates shell completion scripts.
 
-use crate::log::{self, Level};
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, value_parser};
 use clap_complete::{Shell, generate};
+use pico_io::log::{self, Level};
 use std::io;
 
 pub(super) fn command() -> Command {

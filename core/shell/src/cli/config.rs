@@ -2,12 +2,12 @@
 
 use super::{flag, option};
 use crate::cli::table::Table;
-use crate::config::{Kind, Refusal, Setting, reference};
-use crate::log;
-use crate::parse::suggest::alternatives;
-use crate::run::Failure;
 use clap::builder::PossibleValuesParser;
 use clap::{Arg, ArgMatches, Command, ValueHint};
+use pico_io::config::{Kind, Refusal, Setting, reference};
+use pico_io::log;
+use pico_io::parse::suggest::alternatives;
+use pico_io::run::Failure;
 use serde_json::json;
 
 /// Defines `pico config` and its subcommands.

@@ -1,12 +1,12 @@
 //! Generates endpoint names that the agent's token allows (`spec/profiles.md`).
 
-use crate::auth::token;
-use crate::config::Folder;
-use crate::driver::process;
-use crate::parse::address::{format_host_port, service};
 use aws_lc_rs::digest::{SHA256, digest};
 use pico_core::auth::EndpointPattern;
 use pico_core::routing::EndpointId;
+use pico_io::auth::token;
+use pico_io::config::Folder;
+use pico_io::driver::process;
+use pico_io::parse::address::{format_host_port, service};
 use serde_json::Value;
 use std::net::IpAddr;
 use std::{env, io};

@@ -4,12 +4,12 @@
 use super::screen::Show;
 use super::watch::Watch;
 use super::{agent, endpoint_name, flag, option};
-use crate::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
-use crate::log::{self, Part};
-use crate::run::Failure;
-use crate::sys::platform::Platform;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use pico_core::agent::Listener;
+use pico_io::config::{self, AGENT_KEYS, Agent, Folder, Refusal};
+use pico_io::log::{self, Part};
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
 use std::io::{self, IsTerminal as _};
 use std::time::Duration;
 

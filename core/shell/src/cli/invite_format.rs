@@ -3,16 +3,16 @@
 //! An invite consists only of lowercase letters and digits, so that no shell, chat program or
 //! Markdown renderer alters it.
 
-use crate::config::Profile;
-pub(super) use crate::config::private_ca::read_certificates;
-use crate::parse::address::split_tls;
-use crate::parse::invite::{
-    ADMIN_TOKEN, ADMIN_URL, DAMAGED, Fields, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL, encode,
-};
-use crate::transport::tls::x509;
 use data_encoding::BASE64;
 use pico_core::head::valid_target;
 use pico_core::routing::PublicUrl;
+use pico_io::config::Profile;
+pub(super) use pico_io::config::private_ca::read_certificates;
+use pico_io::parse::address::split_tls;
+use pico_io::parse::invite::{
+    ADMIN_TOKEN, ADMIN_URL, DAMAGED, Fields, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL, encode,
+};
+use pico_io::transport::tls::x509;
 
 /// Everything that a user needs to connect to a server.
 #[derive(Clone, PartialEq, Default)]
@@ -120,7 +120,7 @@ const NOT_FOUND: &str = "expected an invite, which starts with pico1; ask the se
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parse::invite::{NEWER, seal};
+    use pico_io::parse::invite::{NEWER, seal};
     use rcgen::generate_simple_self_signed;
 
     fn full() -> Invite {

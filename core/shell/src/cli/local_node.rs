@@ -1,13 +1,13 @@
 //! The configuration of the node on this machine, for commands that the operator runs next to it.
 
 use super::option;
-pub(super) use crate::config::private_ca::CA_FILE_NAME;
-pub(super) use crate::config::{FILE_NAME, SYSTEM_DIRECTORY};
-use crate::config::{Kind, Profile, Refusal, SERVER_KEYS, Server, Setting, Sources};
-use crate::parse::address::format_host_port;
-use crate::parse::cluster_keys::read_key_file;
 use clap::{Arg, ArgMatches, ValueHint};
 use pico_core::gossip::Key;
+pub(super) use pico_io::config::private_ca::CA_FILE_NAME;
+pub(super) use pico_io::config::{FILE_NAME, SYSTEM_DIRECTORY};
+use pico_io::config::{Kind, Profile, Refusal, SERVER_KEYS, Server, Setting, Sources};
+use pico_io::parse::address::format_host_port;
+use pico_io::parse::cluster_keys::read_key_file;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::{env, io};

@@ -1,10 +1,10 @@
 //! Pauses and resumes an agent. A paused agent rejects requests.
 
 use crate::cli::screen::Screen;
-use crate::driver::mail::Post;
-use crate::log;
-use crate::sys::thread::lock;
 use pico_core::internal::agent::Message;
+use pico_io::driver::mail::Post;
+use pico_io::log;
+use pico_io::sys::thread::lock;
 use std::io;
 use std::sync::{Arc, Mutex};
 
@@ -35,7 +35,7 @@ impl Pause {
             let handle = move || {
                 signals.forever().for_each(|signal| pause.change(|_| signal == SIGUSR1));
             };
-            crate::sys::thread::spawn("pico-pause", handle)?;
+            pico_io::sys::thread::spawn("pico-pause", handle)?;
         }
         Ok(pause)
     }

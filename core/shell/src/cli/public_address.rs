@@ -1,6 +1,6 @@
 //! Determines how the internet reaches this machine, without sending a packet.
 
-use crate::sys::interfaces::default_sources;
+use pico_io::sys::interfaces::default_sources;
 use std::fs;
 use std::net::{IpAddr, Ipv6Addr};
 

@@ -1,14 +1,14 @@
 //! `pico server`: runs a node.
 
-use crate::config::{Server, server_sources};
-use crate::driver::connection::fault;
-use crate::driver::process;
-use crate::log;
-use crate::run::Failure;
-use crate::run::server::{Plan, watch_for_exit};
-use crate::sys::platform::Platform;
 use clap::ArgMatches;
 use pico_core::host::Fault;
+use pico_io::config::{Server, server_sources};
+use pico_io::driver::connection::fault;
+use pico_io::driver::process;
+use pico_io::log;
+use pico_io::run::Failure;
+use pico_io::run::server::{Plan, watch_for_exit};
+use pico_io::sys::platform::Platform;
 use std::io;
 
 pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {

@@ -1,7 +1,7 @@
 //! Plain text tables for terminal output.
 
-use crate::log::escape;
 use console::{Alignment, Term, measure_text_width, pad_str};
+use pico_io::log::escape;
 use std::io::{self, IsTerminal as _};
 
 /// A table with a heading for each column and one cell per column in each row.

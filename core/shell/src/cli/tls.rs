@@ -1,10 +1,10 @@
 //! TLS flags for commands that act as clients. Each `--tls.*` flag also accepts the agent's
 //! spelling, `--connect.tls.*`.
 
-use crate::config::{AGENT_KEYS, CLIENT_TLS_KEYS, Refusal};
-use crate::transport::tls::Profile;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches};
+use pico_io::config::{AGENT_KEYS, CLIENT_TLS_KEYS, Refusal};
+use pico_io::transport::tls::Profile;
 
 /// The flag that enables HTTP/2, in commands that support it.
 pub(crate) const HTTP2: &str = "http2";

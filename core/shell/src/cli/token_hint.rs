@@ -1,11 +1,11 @@
 //! Explains why a server refuses the agent's token.
 
-use crate::auth::token;
-use crate::config::{Agent, read_token};
-use crate::log;
-use crate::sys::clock::Clock;
-use crate::sys::thread::lock;
 use pico_core::internal::management::is_credential;
+use pico_io::auth::token;
+use pico_io::config::{Agent, read_token};
+use pico_io::log;
+use pico_io::sys::clock::Clock;
+use pico_io::sys::thread::lock;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 

@@ -2,9 +2,9 @@
 
 use super::screen::Screen;
 use super::token_hint::PresentedToken;
-use crate::config::{AGENT_KEYS, Agent, Refusal};
-use crate::run::agent_reload::Reload;
 use clap::{Arg, ArgMatches};
+use pico_io::config::{AGENT_KEYS, Agent, Refusal};
+use pico_io::run::agent_reload::Reload;
 use std::path::PathBuf;
 use std::sync::Arc;
 

@@ -4,8 +4,4 @@
 
 #[cfg(feature = "cli")]
 mod bench;
-mod noise;
 pub(crate) mod paths;
-mod plain_http;
-mod post;
-pub(crate) mod verifier;

@@ -2,7 +2,21 @@
 
 #[cfg(feature = "cli")]
 pub use crate::cli::bench;
-pub use crate::embed::load_balancer as balancer;
+
+/// The load balancer of local clusters.
+pub mod balancer {
+    pub use pico_io::embed::load_balancer::{Backend, Balancer};
+}
+
+/// Renders the responses of the admin port.
+pub mod admin {
+    pub use pico_io::admin::{render, write};
+}
+
+/// Token authentication.
+pub mod auth {
+    pub use pico_io::auth::{AuthPort, Files, Timer, Verifier, sign};
+}
 
 /// The entry point of the `pico` program, and the former paths of the items in [`run`](crate::run).
 pub mod command {
@@ -13,7 +27,7 @@ pub mod command {
 
 /// TLS configuration: server certificates, client certificates and trusted CAs.
 pub mod tls {
-    pub use crate::transport::tls::{ClientAuth, ClientTls, Files, Profile, TlsPort};
+    pub use pico_io::transport::tls::{ClientAuth, ClientTls, Files, Profile, TlsPort};
 
     /// The former name of [`TlsPort`].
     #[deprecated(note = "renamed to `TlsPort`")]
@@ -22,7 +36,7 @@ pub mod tls {
 
 /// The transport layer between a state machine and its socket: plain TCP, Noise or TLS.
 pub mod wire {
-    pub use crate::transport::wire::{
+    pub use pico_io::transport::wire::{
         Channel, Connect, ConnectRequest, DialProfile, Event, Event as Heard, Noise, Origin,
         PendingHandshakes, Session, Socket, Stop, Tls, Wire, Wires,
     };
@@ -30,13 +44,4 @@ pub mod wire {
     /// The former name of [`PendingHandshakes`].
     #[deprecated(note = "renamed to `PendingHandshakes`")]
     pub type Trust = PendingHandshakes;
-
-    impl PendingHandshakes {
-        /// Records a failed Noise handshake. Returns `None` if it should not be logged, or else the
-        /// number of failures suppressed since the last report.
-        #[deprecated(note = "use `distrust`, which also builds the event")]
-        pub fn tell(&mut self, now: pico_core::Instant) -> Option<u64> {
-            self.record_failure(now)
-        }
-    }
 }

@@ -4,8 +4,8 @@ use super::body::Content;
 use super::mask::Mask;
 use super::powershell::{CurlOption, powershell_command};
 use super::store::Entry;
-use crate::sys::shell::Shell;
 use data_encoding::BASE64;
+use pico_io::sys::shell::Shell;
 use std::fmt::Write as _;
 
 /// Returns a command that sends the request to its service, or `None` if it cannot be repeated.

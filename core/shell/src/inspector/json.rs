@@ -6,9 +6,9 @@ use super::filter::Filter;
 use super::mask::Mask;
 use super::reply::serialized_len;
 use super::store::{Entry, Store};
-use crate::sys::shell::Shell;
 use pico_core::Instant;
 use pico_core::head::Fields;
+use pico_io::sys::shell::Shell;
 use serde_json::{Value, json};
 
 /// Lists the newest requests that match `filter`.

@@ -2,10 +2,10 @@
 
 use super::filter::Filter;
 use super::reply::Error;
-use crate::admin::{BASE_STYLE, FORMAT_SCRIPT};
 use percent_encoding::percent_decode;
 use pico_core::head::RequestHead;
 use pico_core::internal::admin::Parameters;
+use pico_io::admin::{BASE_STYLE, FORMAT_SCRIPT};
 
 /// What a request asks for.
 #[derive(Debug)]

@@ -4,7 +4,7 @@
 //! TXT queries to the nodes itself.
 
 use crate::e2e::PATIENCE;
-use pico_shell::listen;
+use pico_io::sys::listen;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream, UdpSocket};
 use std::path::PathBuf;

@@ -8,7 +8,7 @@ use crate::issuer::Signer;
 use crate::revoke::operate;
 use crate::tokens::{Folder, KEY, now};
 use jsonwebtoken::Algorithm;
-use pico_shell::internal::login::verified_email;
+use pico_io::login::claims::verified_email;
 use pico_sim::e2e::{Agent, Response, Runtime, Server, Service, Upgrades, until};
 use provider::{CLIENT_ID, CONFIDENTIAL, Mode, Provider, SECRET, merge};
 use serde_json::{Value, json};

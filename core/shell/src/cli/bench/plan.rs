@@ -1,13 +1,13 @@
 //! The command-line options of `pico bench http`.
 
 use crate::cli::{flag, option, tls};
-use crate::config::{Refusal, count, positive, size};
-use crate::parse::address::{format_host_port, split_tls};
-use crate::transport::tls::Profile;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Wire;
+use pico_io::config::{Refusal, count, positive, size};
+use pico_io::parse::address::{format_host_port, split_tls};
+use pico_io::transport::tls::Profile;
 use std::time::Duration;
 
 /// A benchmark's settings: the target, the request and the load.

@@ -2,8 +2,8 @@
 
 use super::tls_errors::label;
 use super::{Late, Plan, Report, Tally};
-use crate::sys::clock::Clock;
 use hdrhistogram::Histogram;
+use pico_io::sys::clock::Clock;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -19,7 +19,7 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> T
     let mut late = BTreeMap::new();
     let began = clock.now();
     let mut shown = began;
-    let terminal = io::stderr().is_terminal() && crate::sys::console::enable_escapes();
+    let terminal = io::stderr().is_terminal() && pico_io::sys::console::enable_escapes();
     let mut announced = false;
     while let Ok(report) = reports.recv() {
         tally.add(&report.tally);

@@ -1,7 +1,7 @@
 //! Counters and latency histograms for a benchmark.
 
-use crate::log::outage::micros;
 use hdrhistogram::Histogram;
+use pico_io::log::outage::micros;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -4,7 +4,7 @@
 //! CA certificate.
 
 use super::subject::{Name, Subject};
-use crate::transport::tls::validity;
+use pico_io::transport::tls::validity;
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,

@@ -1,7 +1,7 @@
 //! Writes certificate and key files, and quotes their paths for a shell.
 
-use crate::sys::private;
-use crate::sys::shell::Shell;
+use pico_io::sys::private;
+use pico_io::sys::shell::Shell;
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;

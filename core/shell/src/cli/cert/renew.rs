@@ -2,17 +2,17 @@
 
 use crate::cli::admin::{self, Session};
 use crate::cli::option;
-use crate::config::{Refusal, long_duration};
-use crate::folder::target::encode;
-use crate::log::{self, escape};
-use crate::run::Failure;
-use crate::sys::clock::Clock;
-use crate::sys::platform::Platform;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::Instant;
 use pico_core::internal::acme::{RenewalState, certificate_name};
 use pico_core::internal::certificates::{Page, RenewalReceipt, Row};
 use pico_core::internal::revocations::contains_jwt;
+use pico_io::config::{Refusal, long_duration};
+use pico_io::folder::target::encode;
+use pico_io::log::{self, escape};
+use pico_io::run::Failure;
+use pico_io::sys::clock::Clock;
+use pico_io::sys::platform::Platform;
 use std::time::Duration;
 use std::{io, thread};
 

@@ -1,8 +1,8 @@
 //! One node of a local cluster: its child process and its last known state.
 
-use crate::config::Cluster;
-use crate::embed::load_balancer::{Backend, PROBE_READY, PROBE_REQUEST};
-use crate::sys::listen;
+use pico_io::config::Cluster;
+use pico_io::embed::load_balancer::{Backend, PROBE_READY, PROBE_REQUEST};
+use pico_io::sys::listen;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use socket2::Socket;

@@ -1,9 +1,9 @@
 //! The demo's HTTP client.
 
-use crate::http_client::exchange::{Exchange, Handle};
-use crate::sys::platform::Platform;
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
+use pico_io::http_client::exchange::{Exchange, Handle};
+use pico_io::sys::platform::Platform;
 use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -3,10 +3,10 @@
 use super::caller::{Caller, GRPC, Wait as _};
 use super::setup::Setup;
 use super::tcp;
-use crate::http_client::exchange::Exchange;
-use crate::sys::clock::Clock;
 use http::Method;
 use pico_core::Instant;
+use pico_io::http_client::exchange::Exchange;
+use pico_io::sys::clock::Clock;
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::time::Duration;

@@ -11,16 +11,16 @@ mod tcp;
 pub(super) use service::Service;
 pub(super) use setup::serve;
 
-use crate::driver::process;
-use crate::log::outage::millis;
-use crate::log::{self, Logs};
-use crate::run::Failure;
-use crate::sys::clock::Clock;
-use crate::sys::platform::Platform;
-use crate::sys::shell::Shell;
 use caller::Caller;
 use console::{Term, style};
 use pico_core::Instant;
+use pico_io::driver::process;
+use pico_io::log::outage::millis;
+use pico_io::log::{self, Logs};
+use pico_io::run::Failure;
+use pico_io::sys::clock::Clock;
+use pico_io::sys::platform::Platform;
+use pico_io::sys::shell::Shell;
 use setup::Setup;
 use std::io::{self, IsTerminal as _};
 

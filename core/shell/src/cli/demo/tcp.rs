@@ -1,9 +1,9 @@
 //! The demo's TCP check: an agent for a TCP endpoint, `pico forward`, and a client.
 
 use crate::cli::forward::Ports;
-use crate::config::{Forward, tcp_endpoint};
-use crate::sys::platform::Platform;
-use crate::sys::thread::spawn;
+use pico_io::config::{Forward, tcp_endpoint};
+use pico_io::sys::platform::Platform;
+use pico_io::sys::thread::spawn;
 use std::io::{self, Read as _, Write as _};
 use std::net::{Ipv4Addr, Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::thread::{self, JoinHandle};

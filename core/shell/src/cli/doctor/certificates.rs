@@ -8,13 +8,13 @@ use super::{Problem, caa, list};
 use crate::cli::admin::Session;
 use crate::cli::cert::quoted;
 use crate::cli::local_node::CA_FILE_NAME;
-use crate::http_client::Error;
-use crate::log::outage::CERTIFICATE_REQUIRED;
-use crate::log::tls::last_outbound_rejection;
-use crate::sys::clock::Clock;
 use pico_core::host::Fault;
 use pico_core::internal::certificates::{Page, Row};
 use pico_core::note::TlsError;
+use pico_io::http_client::Error;
+use pico_io::log::outage::CERTIFICATE_REQUIRED;
+use pico_io::log::tls::last_outbound_rejection;
+use pico_io::sys::clock::Clock;
 
 /// Returns the node's certificates, or none if the admin port does not list them.
 pub(super) fn fetch(admin: &mut Session) -> Vec<Row> {

@@ -1,8 +1,8 @@
 //! The check of this machine's clock.
 
 use super::{Outcome, Problem};
-use crate::http_client::Response;
-use crate::sys::clock::Clock;
+use pico_io::http_client::Response;
+use pico_io::sys::clock::Clock;
 
 /// Compares the clock with the `Date` header of a response from `peer`.
 pub(super) fn compare(peer: &str, response: &Response) -> Result<Outcome, Problem> {

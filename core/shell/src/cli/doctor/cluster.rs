@@ -2,9 +2,9 @@
 
 use super::dns::Resolver;
 use super::{Outcome, Problem};
-use crate::admin::json::{Node, Nodes};
 use crate::cli::admin::Session;
-use crate::config::Server;
+use pico_io::admin::json::{Node, Nodes};
+use pico_io::config::Server;
 use std::io;
 use std::net::SocketAddr;
 

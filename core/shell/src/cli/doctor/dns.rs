@@ -1,9 +1,9 @@
 //! The DNS queries of `pico doctor`.
 
 use super::{Problem, caa};
-use crate::driver::names::resolve_blocking;
-use crate::driver::srv;
-use crate::sys::platform::Platform;
+use pico_io::driver::names::resolve_blocking;
+use pico_io::driver::srv;
+use pico_io::sys::platform::Platform;
 use simple_dns::rdata::RData;
 use simple_dns::{Packet, PacketFlag, RCODE, TYPE};
 use std::io;

@@ -2,7 +2,7 @@
 
 use super::subject::Subject;
 use super::{Outcome, Problem};
-use crate::http_client::Client;
+use pico_io::http_client::Client;
 
 /// Reports the callback URL, and checks that the provider responds and accepts the client.
 pub(super) fn check(subject: &Subject, client: Client) -> Result<Outcome, Problem> {

@@ -17,13 +17,13 @@ mod tunnel;
 mod web_server;
 
 use super::{local_node, option, tls};
-use crate::config::Selection;
-use crate::log::{self, escape};
-use crate::run::Failure;
-use crate::sys::platform::Platform;
 use checks::Checks;
 use clap::{ArgMatches, Command};
 use dns::Resolver;
+use pico_io::config::Selection;
+use pico_io::log::{self, escape};
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use subject::{IDENTITY, Subject};

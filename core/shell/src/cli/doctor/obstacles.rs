@@ -12,10 +12,10 @@ use super::{Problem, caa};
 use crate::cli::cert::quoted;
 use crate::cli::local_node::{SYSTEM_DIRECTORY, reachable};
 use crate::cli::public_address::{behind_nat, is_public};
-use crate::config::Server;
-use crate::http_client::Client;
-use crate::sys::interfaces;
 use pico_core::internal::certificates::Row;
+use pico_io::config::Server;
+use pico_io::http_client::Client;
+use pico_io::sys::interfaces;
 use std::net::{IpAddr, SocketAddr};
 
 /// What is known about the path to a server.

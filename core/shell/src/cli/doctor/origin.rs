@@ -2,8 +2,8 @@
 
 use super::dns::{PROPAGATION, Resolver, resolver_failed};
 use super::{Problem, list};
-use crate::config::Refusal;
-use crate::parse::address::{format_host_port, split_tls};
+use pico_io::config::Refusal;
+use pico_io::parse::address::{format_host_port, split_tls};
 use std::net::IpAddr;
 
 /// A scheme, host and port of the server.

@@ -1,12 +1,12 @@
 //! Identifies the program that answers at an address.
 
-use crate::http_client::{Client, Error, Request, Response, Url};
-use crate::parse::address::format_host_port;
 use http::{Method, StatusCode};
 use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::internal::api;
 use pico_core::note::TlsError;
+use pico_io::http_client::{Client, Error, Request, Response, Url};
+use pico_io::parse::address::format_host_port;
 use std::io;
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;

@@ -1,14 +1,14 @@
 //! The server that `pico doctor` checks.
 
-use crate::auth::token::audience;
 use crate::cli::admin_target::AdminTarget;
 use crate::cli::local_node::LocalNode;
 use crate::cli::token::issue_token;
-use crate::config::{Profile, Refusal, Selection};
-use crate::log;
-use crate::run::Failure;
-use crate::transport::tls::ClientTls;
 use clap::ArgMatches;
+use pico_io::auth::token::audience;
+use pico_io::config::{Profile, Refusal, Selection};
+use pico_io::log;
+use pico_io::run::Failure;
+use pico_io::transport::tls::ClientTls;
 use serde_json::json;
 use std::time::Duration;
 
@@ -43,7 +43,7 @@ impl Subject {
         let is_set_up = |node: &LocalNode| node.public_url().is_some();
         let found = match found {
             Ok(Some(node)) if is_set_up(&node) => return Self::of_node(node),
-            Err(invalid) if crate::config::has_server_file() => return Err(invalid.into()),
+            Err(invalid) if pico_io::config::has_server_file() => return Err(invalid.into()),
             other => other,
         };
         if let Some((name, profile)) = selection.load().map_err(Refusal)? {

@@ -6,14 +6,14 @@ mod stdio;
 pub(super) use ports::Ports;
 
 use super::{endpoint_name, flag};
-use crate::config::{FORWARD_KEYS, Forward, Refusal, Warning};
-use crate::config::{local_addresses, tcp_endpoint};
-use crate::driver::process;
-use crate::log;
-use crate::run::Failure;
-use crate::sys::platform::Platform;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::routing::EndpointId;
+use pico_io::config::{FORWARD_KEYS, Forward, Refusal, Warning};
+use pico_io::config::{local_addresses, tcp_endpoint};
+use pico_io::driver::process;
+use pico_io::log;
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
 
 /// Defines `pico forward`. Its flags also accept the agent's spelling, such as `--connect.url`.
 pub(super) fn command() -> Command {

@@ -1,17 +1,17 @@
 //! Forwards the connections to local ports.
 
-use crate::config::Forward;
-use crate::driver::mail::Post;
-use crate::driver::process::{self, Task};
-use crate::embed::connection::forwarder;
-use crate::log;
-use crate::parse::secret;
-use crate::run::watch::Watcher;
-use crate::sys::listen;
-use crate::sys::platform::Platform;
 use pico_core::internal::agent::Token;
 use pico_core::internal::forward::Message;
 use pico_core::routing::EndpointId;
+use pico_io::config::Forward;
+use pico_io::driver::mail::Post;
+use pico_io::driver::process::{self, Task};
+use pico_io::embed::connection::forwarder;
+use pico_io::log;
+use pico_io::parse::secret;
+use pico_io::run::watch::Watcher;
+use pico_io::sys::listen;
+use pico_io::sys::platform::Platform;
 use std::future::poll_fn;
 use std::io;
 use std::net::{SocketAddr, TcpListener};

@@ -3,16 +3,16 @@
 //! Files and terminals cannot be polled portably, so two threads copy between them and an in-process
 //! stream with blocking I/O.
 
-use crate::config::Forward;
-use crate::driver::in_process::{self, Stream};
-use crate::driver::mail::Post;
-use crate::embed::connection::{self, NO_ADDRESS};
-use crate::log;
-use crate::run::Failure;
-use crate::sys::platform::{Platform, READ_MAX};
-use crate::sys::thread::spawn;
 use pico_core::internal::forward;
 use pico_core::routing::EndpointId;
+use pico_io::config::Forward;
+use pico_io::driver::in_process::{self, Stream};
+use pico_io::driver::mail::Post;
+use pico_io::embed::connection::{self, NO_ADDRESS};
+use pico_io::log;
+use pico_io::run::Failure;
+use pico_io::sys::platform::{Platform, READ_MAX};
+use pico_io::sys::thread::spawn;
 use std::io::{self, IsTerminal as _, Read, Write};
 use std::sync::Arc;
 
@@ -57,7 +57,7 @@ fn stop_on_signal(post: Post<forward::Message>) -> io::Result<std::sync::mpsc::R
     /// How long the reset may delay the exit.
     const DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(500);
     let fatal =
-        [SIGHUP, SIGINT, SIGTERM].into_iter().filter(|it| !crate::sys::platform::ignores(*it));
+        [SIGHUP, SIGINT, SIGTERM].into_iter().filter(|it| !pico_io::sys::platform::ignores(*it));
     let mut signals = signal_hook::iterator::Signals::new(fatal)?;
     let (sender, receiver) = std::sync::mpsc::channel();
     spawn("pico-signals", move || {

@@ -1,6 +1,6 @@
 //! Creates the files of a new server: either all of them, or none.
 
-use crate::config::{Refusal, create_private};
+use pico_io::config::{Refusal, create_private};
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 use std::path::Path;

@@ -5,9 +5,9 @@ use super::requests::pages;
 use super::{action, row_limit, tenant_filter};
 use crate::cli::admin::Session;
 use crate::cli::flag;
-use crate::run::Failure;
 use clap::{ArgMatches, Command};
 use pico_core::internal::api::management::Change;
+use pico_io::run::Failure;
 
 pub(in crate::cli) fn command() -> Command {
     let limit = row_limit().help("Maximum number of rows").default_value("100");

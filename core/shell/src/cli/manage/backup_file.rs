@@ -1,10 +1,10 @@
 //! The file of `pico backup` (`spec/backups.md`). No error quotes its contents.
 
-use crate::sys::clock::Clock;
 use aws_lc_rs::digest::{Context, SHA256};
 use data_encoding::HEXLOWER;
 use pico_core::internal::api::management::BackupPage;
 use pico_core::internal::management::decode_page;
+use pico_io::sys::clock::Clock;
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::io::{self, BufRead, Read as _, Write};

@@ -5,11 +5,11 @@ use super::requests::{call, get, parse};
 use super::{action, group, operand, row_limit, tenant_filter, text};
 use crate::cli::admin::Session;
 use crate::cli::table::Table;
-use crate::folder::target::encode;
-use crate::run::Failure;
 use clap::{ArgMatches, Command};
 use http::Method;
 use pico_core::internal::api::management::Domain;
+use pico_io::folder::target::encode;
+use pico_io::run::Failure;
 use serde_json::json;
 
 pub(super) fn command() -> Command {

@@ -13,12 +13,12 @@ mod usage;
 
 use super::admin::{self, Session};
 use super::{flag, option};
-use crate::config::count;
-use crate::run::Failure;
-use crate::sys::platform::Platform;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
 use pico_core::internal::management::tenant_name;
+use pico_io::config::count;
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
 
 pub(super) fn commands() -> impl Iterator<Item = Command> {
     let objects = [tenant::command(), credential::command(), rule::command(), domain::command()];

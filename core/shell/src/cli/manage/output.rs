@@ -3,11 +3,11 @@
 use super::requests::{self, call, parse, warn, warnings};
 use crate::cli::admin::Session;
 use crate::cli::table::{Table, entries, width};
-use crate::log;
-use crate::run::Failure;
-use crate::sys::clock::Clock;
 use clap::ArgMatches;
 use http::Method;
+use pico_io::log;
+use pico_io::run::Failure;
+use pico_io::sys::clock::Clock;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::io;

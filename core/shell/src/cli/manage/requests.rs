@@ -2,10 +2,10 @@
 
 use super::text;
 use crate::cli::admin::{Session, error_code};
-use crate::folder::target::encode;
-use crate::log;
 use clap::ArgMatches;
 use http::Method;
+use pico_io::folder::target::encode;
+use pico_io::log;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::io;

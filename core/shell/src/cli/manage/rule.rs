@@ -5,15 +5,15 @@ use super::requests::{find, get, parse, replace, warn};
 use super::{action, group, operand, row_limit, tenant_filter, text, texts};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
-use crate::config::Refusal;
-use crate::folder::target::encode;
-use crate::parse::secret;
-use crate::run::Failure;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
 use console::Term;
 use pico_core::internal::api::management::Rule;
 use pico_core::internal::management::{AccessMode, owner};
+use pico_io::config::Refusal;
+use pico_io::folder::target::encode;
+use pico_io::parse::secret;
+use pico_io::run::Failure;
 use serde_json::json;
 use std::io::{self, IsTerminal as _};
 
@@ -201,7 +201,7 @@ fn ask_password(user: &str) -> io::Result<String> {
         return io::stdin().lines().next().transpose().map(Option::unwrap_or_default);
     }
     let terminal = Term::stderr();
-    terminal.write_str(&format!("Password for {}: ", crate::log::escape(user)))?;
+    terminal.write_str(&format!("Password for {}: ", pico_io::log::escape(user)))?;
     terminal.read_secure_line()
 }
 

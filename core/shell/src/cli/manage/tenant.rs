@@ -5,13 +5,13 @@ use super::requests::{call, ensure_tenant, get};
 use super::{action, group, operand, row_limit, text, texts};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
-use crate::config::{Refusal, count, size};
-use crate::log::{self, units};
-use crate::run::Failure;
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use http::Method;
 use pico_core::internal::api::management::Tenant;
 use pico_core::internal::management::tenant_name;
+use pico_io::config::{Refusal, count, size};
+use pico_io::log::{self, units};
+use pico_io::run::Failure;
 use serde_json::{Map, Value, json};
 use std::io::{self, IsTerminal as _};
 

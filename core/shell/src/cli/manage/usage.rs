@@ -5,10 +5,10 @@ use super::requests::{pages, parse};
 use super::{action, row_limit, tenant_filter};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
-use crate::log::{escape, units};
-use crate::run::Failure;
 use clap::{ArgMatches, Command};
 use pico_core::internal::api::management::Usage;
+use pico_io::log::{escape, units};
+use pico_io::run::Failure;
 
 pub(super) fn command() -> Command {
     let arguments = [

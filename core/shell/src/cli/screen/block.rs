@@ -8,14 +8,14 @@ use super::{
     Listed, Shared, access, describe_outage, millis, node_only_notes, plain, refusal, url,
 };
 use crate::cli::table::wrapped;
-use crate::log::escape;
-use crate::log::units::size;
-use crate::sys::shell::Shell;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::Instant;
 use pico_core::Reason;
 use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::note::{Note, Request};
+use pico_io::log::escape;
+use pico_io::log::units::size;
+use pico_io::sys::shell::Shell;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -1,11 +1,11 @@
 //! JSON output, with one object per event.
 
 use super::{Listed, describe_outage, millis, node_only_notes, refusal, url};
-use crate::log::outage::micros;
-use crate::run::agent_reload::Change;
-use crate::sys::clock::Clock;
 use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::note::{Note, Request};
+use pico_io::log::outage::micros;
+use pico_io::run::agent_reload::Change;
+use pico_io::sys::clock::Clock;
 use serde_json::{Value, json};
 
 /// Formats the event for a listener that was added, changed or removed.

@@ -6,7 +6,7 @@ pub(super) use unix::{restore, spawn_listener};
 #[cfg(unix)]
 mod unix {
     use crate::cli::screen::is_foreground;
-    use crate::sys::thread::{lock, spawn};
+    use pico_io::sys::thread::{lock, spawn};
     use rustix::event::{PollFd, PollFlags, Timespec, poll};
     use rustix::io::{Errno, read};
     use rustix::termios::{LocalModes, OptionalActions, Termios, tcgetattr, tcsetattr};
@@ -123,7 +123,7 @@ pub(super) fn spawn_listener(pressed: impl Fn(char) + Send + 'static) {
         }
     };
     // If the thread cannot be spawned, the agent runs without keyboard input.
-    let _ = crate::sys::thread::spawn("pico-keys", listen);
+    let _ = pico_io::sys::thread::spawn("pico-keys", listen);
 }
 
 /// Does nothing: terminal modes are changed only on Unix.

@@ -2,9 +2,9 @@
 
 use super::live::Event;
 use super::{Listed, Screen, json, print, stamped};
-use crate::log::escape;
-use crate::sys::clock::Clock;
 use pico_core::event::PrivateLink;
+use pico_io::log::escape;
+use pico_io::sys::clock::Clock;
 
 impl Screen {
     /// Shows a listener's link, which is relative to `url`.

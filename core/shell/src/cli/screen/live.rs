@@ -3,12 +3,12 @@
 
 use super::block::{Block, Viewport};
 use super::{Listed, is_foreground, keys};
-use crate::log::escape;
-use crate::sys::clock::Clock;
-use crate::sys::thread::spawn;
 use console::{Term, measure_text_width, truncate_str};
 use pico_core::event::ListenerAccess;
 use pico_core::note::Note;
+use pico_io::log::escape;
+use pico_io::sys::clock::Clock;
+use pico_io::sys::thread::spawn;
 use std::io::{self, Write as _};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};

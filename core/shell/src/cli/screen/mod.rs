@@ -11,16 +11,16 @@ mod outages;
 mod plain;
 mod routes;
 
-use crate::log;
-use crate::log::outage::{describe_fault, describe_outage, millis, refusal};
-use crate::run::agent_reload::Change;
-use crate::sys::clock::Clock;
 use live::{Event, Live};
 use outages::Outages;
 use pico_core::Reason;
 use pico_core::event::{ListenerAccess, Mismatch};
 use pico_core::internal::agent::ListenerOptions;
 use pico_core::note::{Note, Request};
+use pico_io::log;
+use pico_io::log::outage::{describe_fault, describe_outage, millis, refusal};
+use pico_io::run::agent_reload::Change;
+use pico_io::sys::clock::Clock;
 use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::sync::{PoisonError, RwLock};
@@ -284,7 +284,7 @@ pub(super) fn is_foreground() -> bool {
 /// Returns whether the terminal supports cursor movement.
 fn supports_cursor_movement() -> bool {
     if cfg!(windows) {
-        return crate::sys::console::enable_escapes();
+        return pico_io::sys::console::enable_escapes();
     }
     std::env::var_os("TERM").is_some_and(|term| !term.is_empty() && term != "dumb")
 }

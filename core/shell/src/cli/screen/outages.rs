@@ -1,8 +1,8 @@
 //! Deduplicates "offline" lines. An agent retries quickly at the start of an outage, and those
 //! attempts should produce one line.
 
-use crate::sys::thread::lock;
 use pico_core::note::{Note, Why};
+use pico_io::sys::thread::lock;
 use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::time::Duration;

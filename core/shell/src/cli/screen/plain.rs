@@ -3,10 +3,10 @@
 use super::{
     Listed, Shared, describe_fault, describe_outage, millis, node_only_notes, refusal, url,
 };
-use crate::log::units::append_size;
-use crate::run::agent_reload::Change;
 use pico_core::Reason;
 use pico_core::note::{Note, Request};
+use pico_io::log::units::append_size;
+use pico_io::run::agent_reload::Change;
 
 /// Formats the line that announces a listener.
 pub(super) fn listed(listed: &Listed) -> String {

@@ -3,7 +3,7 @@
 use super::RUN_AS;
 use super::invocation::Invocation;
 use super::step::output;
-use crate::config::{Refusal, SYSTEM_DIRECTORY};
+use pico_io::config::{Refusal, SYSTEM_DIRECTORY};
 use std::env;
 use std::path::Path;
 use std::process::Command;
@@ -30,7 +30,7 @@ impl Account {
     /// Chooses the account of a system service: the one that has the command's keys or its login.
     pub(super) fn choose(named: Option<&str>, command: &Invocation) -> Result<Self, Refusal> {
         let unknown = |name: &str| {
-            let name = crate::log::escape(name);
+            let name = pico_io::log::escape(name);
             Refusal(format!("cannot find the user {name}; pass an existing one with --{RUN_AS}"))
         };
         let config = command.config.as_deref();

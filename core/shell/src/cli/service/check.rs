@@ -7,11 +7,13 @@ use super::{CHECK, CONFIG, RUN_AS};
 use crate::cli::expose::{self, Form};
 use crate::cli::watch::Watch;
 use crate::cli::{cert::quoted, forward};
-use crate::config::{AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting};
-use crate::config::{Warning, positive};
-use crate::log;
-use crate::run::Failure;
 use clap::ArgMatches;
+use pico_io::config::{
+    AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting,
+};
+use pico_io::config::{Warning, positive};
+use pico_io::log;
+use pico_io::run::Failure;
 use serde::{Deserialize, Serialize};
 use std::io;
 use std::path::{self, Path, PathBuf};

@@ -6,10 +6,10 @@ use super::manager::{Flags, Manager, Scope, Service, State};
 use super::record::{Record, full_name};
 use super::step::{Step, pause};
 use super::{CONFIG, DRY_RUN, ENV, NAME, REPLACE, RUN_AS, SERVICE_NAME, check, status, windows};
-use crate::config::{FILE_NAME, Kind, Refusal, SYSTEM_DIRECTORY, Selection};
-use crate::log;
-use crate::run::Failure;
 use clap::{ArgMatches, Command};
+use pico_io::config::{FILE_NAME, Kind, Refusal, SYSTEM_DIRECTORY, Selection};
+use pico_io::log;
+use pico_io::run::Failure;
 use std::time::Duration;
 use std::{env, io};
 

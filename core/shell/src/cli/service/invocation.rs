@@ -1,12 +1,12 @@
 //! The command that a service runs, separated into public arguments and a private environment.
 
 use super::{CONFIG, ENV, install_flags};
-use crate::config::{AGENT_KEYS, FORWARD_KEYS, Refusal, SERVER_KEYS};
-use crate::config::{FILE_NAME, SYSTEM_DIRECTORY, server_sources};
-use crate::parse::suggest::alternatives;
-use crate::parse::{file_name, text};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, ValueHint};
+use pico_io::config::{AGENT_KEYS, FORWARD_KEYS, Refusal, SERVER_KEYS};
+use pico_io::config::{FILE_NAME, SYSTEM_DIRECTORY, server_sources};
+use pico_io::parse::suggest::alternatives;
+use pico_io::parse::{file_name, text};
 use std::collections::BTreeMap;
 use std::env;
 use std::path::{self, Path, PathBuf};
@@ -122,7 +122,7 @@ impl Invocation {
 /// Returns a path as text that every service manager's files can hold.
 pub(super) fn plain(path: &Path) -> Result<&str, Refusal> {
     path.to_str().filter(|text| !text.contains(char::is_control)).ok_or_else(|| {
-        let path = crate::log::escape(&path.to_string_lossy()).into_owned();
+        let path = pico_io::log::escape(&path.to_string_lossy()).into_owned();
         Refusal(format!("{path}: expected a path in UTF-8 without control characters"))
     })
 }

@@ -3,8 +3,8 @@
 use super::account::user_id;
 use super::manager::{MARKER, Manager, Scope, Service, State, check_marker};
 use super::step::{Step, output, wait_until};
-use crate::config::Refusal;
-use crate::log;
+use pico_io::config::Refusal;
+use pico_io::log;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;

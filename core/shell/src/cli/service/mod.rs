@@ -16,10 +16,10 @@ mod systemd;
 mod windows;
 
 use super::{flag, option, path_parser};
-use crate::config::Refusal;
-use crate::run::Failure;
-use crate::sys::platform::Platform;
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
+use pico_io::config::Refusal;
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
 use std::path::PathBuf;
 
 /// Defines `pico service`.

@@ -2,7 +2,7 @@
 
 use super::step::Step;
 use crate::cli::cert::quoted;
-use crate::config::Refusal;
+use pico_io::config::Refusal;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

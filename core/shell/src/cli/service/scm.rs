@@ -5,7 +5,7 @@ use super::record::ServiceDirectory;
 use super::step::wait_until;
 use super::supervisor::Supervisor;
 use super::windows::NOT_ELEVATED;
-use crate::sys::thread::spawn;
+use pico_io::sys::thread::spawn;
 use std::ffi::OsStr;
 use std::io;
 use std::path::{Path, PathBuf};

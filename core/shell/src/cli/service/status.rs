@@ -4,10 +4,10 @@ use super::manager::{Flags, Manager, State};
 use super::record::full_name;
 use super::{JSON, NAME};
 use crate::cli::table::Table;
-use crate::config::Refusal;
-use crate::log;
-use crate::run::Failure;
 use clap::ArgMatches;
+use pico_io::config::Refusal;
+use pico_io::log;
+use pico_io::run::Failure;
 use serde_json::{Value, json};
 use std::io;
 

@@ -1,8 +1,8 @@
 //! The changes that install or remove a service. `--dry-run` prints them instead.
 
 use crate::cli::cert::quoted;
-use crate::config::create_private;
-use crate::log;
+use pico_io::config::create_private;
+use pico_io::log;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};

@@ -3,8 +3,8 @@
 
 use super::EXEC;
 use super::record::ServiceDirectory;
-use crate::driver::stop_request;
-use crate::sys::thread::spawn;
+use pico_io::driver::stop_request;
+use pico_io::sys::thread::spawn;
 use std::fs::{self, File};
 use std::io::{self, BufRead as _, BufReader, PipeReader, PipeWriter, Write as _};
 use std::path::{Path, PathBuf};
@@ -24,10 +24,10 @@ struct Log {
 
 /// Runs the service in `directory` until its command exits. A signal makes the command drain.
 #[cfg(not(windows))]
-pub(super) fn run<P: crate::sys::platform::Platform>(directory: &Path) -> io::Result<()> {
+pub(super) fn run<P: pico_io::sys::platform::Platform>(directory: &Path) -> io::Result<()> {
     let (supervisor, input) = Supervisor::start(&ServiceDirectory(directory.into()))?;
     spawn("pico-signals", move || {
-        let _ = P::block_on(crate::driver::process::signal::<P>());
+        let _ = P::block_on(pico_io::driver::process::signal::<P>());
         drop(input);
     })?;
     supervisor.wait()

@@ -4,7 +4,7 @@ use super::manager::{Manager, Scope, Service, State, foreign};
 #[cfg(windows)]
 use super::scm;
 use super::step::Step;
-use crate::config::Refusal;
+use pico_io::config::Refusal;
 use std::env;
 use std::path::PathBuf;
 use std::time::Duration;

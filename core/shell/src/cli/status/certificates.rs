@@ -4,11 +4,11 @@ use super::units::and_more;
 use super::view::{Fetch, read};
 use super::{PAGE_MAX, missing};
 use crate::cli::table::{Table, wrapped};
-use crate::log;
-use crate::log::units::span;
-use crate::sys::clock::Clock;
 use pico_core::internal::api::Envelope;
 use pico_core::internal::certificates::{Entry, Page, Row};
+use pico_io::log;
+use pico_io::log::units::span;
+use pico_io::sys::clock::Clock;
 use std::fmt::Write as _;
 use std::io;
 

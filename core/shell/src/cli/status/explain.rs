@@ -5,16 +5,16 @@ use super::{missing, traffic, view};
 use crate::cli::admin::{self, Session};
 use crate::cli::flag;
 use crate::cli::table::{entries, width};
-use crate::config::Refusal;
-use crate::log;
-use crate::log::units::latency;
-use crate::run::Failure;
-use crate::sys::clock::Clock;
-use crate::sys::platform::Platform;
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
 use pico_core::internal::api::traffic::{Hop, Request, Requests};
+use pico_io::config::Refusal;
+use pico_io::log;
+use pico_io::log::units::latency;
+use pico_io::run::Failure;
+use pico_io::sys::clock::Clock;
+use pico_io::sys::platform::Platform;
 use std::io;
 
 pub(in crate::cli) fn command() -> Command {

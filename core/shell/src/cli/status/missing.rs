@@ -1,7 +1,7 @@
 //! The warning about nodes whose data is missing from a cluster-wide result.
 
-use crate::log;
 use pico_core::internal::api::{Absence, MissingNode};
+use pico_io::log;
 
 /// Returns a line that names the `missing` nodes of a response, if there are any.
 pub(super) fn warning(missing: &[MissingNode]) -> Option<String> {

@@ -14,11 +14,11 @@ use super::admin::{self, Session};
 use super::manage::audit;
 use super::{flag, option};
 use crate::cli::table::width;
-use crate::config::Refusal;
-use crate::log;
-use crate::run::Failure;
-use crate::sys::platform::Platform;
 use clap::{Arg, ArgMatches, Command};
+use pico_io::config::Refusal;
+use pico_io::log;
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
 use std::fmt::Write as _;
 use std::io::{self, IsTerminal as _};
 use std::sync::mpsc::channel;
@@ -112,7 +112,7 @@ fn show(
         return Ok(());
     }
     let clear =
-        if terminal && crate::sys::console::enable_escapes() { "\x1b[H\x1b[2J" } else { "" };
+        if terminal && pico_io::sys::console::enable_escapes() { "\x1b[H\x1b[2J" } else { "" };
     // This channel never receives a message. It is only used to wait for a timeout.
     let (_keep, clock) = channel::<()>();
     while log::write_stdout_after(clear, &text)? {

@@ -4,11 +4,11 @@ use super::units::and_more;
 use super::view::{self, with_protocol};
 use crate::cli::admin::Session;
 use crate::cli::table::wrapped;
-use crate::log::escape;
-use crate::log::units::span;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
 use pico_core::internal::api::problems::{Affected, Problem, Problems};
+use pico_io::log::escape;
+use pico_io::log::units::span;
 use serde_json::{Map, Value};
 use std::io;
 

@@ -1,17 +1,17 @@
 //! `pico status` without a subcommand: a summary for an operator or for a user.
 
 use super::{DEFAULT_ROWS, Query, traffic, view};
-use crate::admin::json::Endpoints;
 use crate::cli::admin::Session;
 use crate::cli::admin_target::Source;
 use crate::cli::login::describe_token;
 use crate::cli::table::width;
-use crate::config::Profile;
-use crate::log;
-use crate::run::Failure;
-use crate::sys::platform::Platform;
 use clap::ArgMatches;
 use pico_core::internal::api::Identity;
+use pico_io::admin::json::Endpoints;
+use pico_io::config::Profile;
+use pico_io::log;
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
 use std::io;
 
 /// Summarizes the nodes, endpoints and traffic, or describes the profile of a user who has no admin access.

@@ -5,7 +5,7 @@ use super::{is_name_byte, missing, problems, view};
 use crate::cli::admin::Session;
 use crate::cli::option;
 use crate::cli::table::{Table, entries, wrapped};
-use crate::config::{Refusal, count, positive};
+use pico_io::config::{Refusal, count, positive};
 
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -261,7 +261,7 @@ fn attention(found: &Summary, width: Width) -> Option<String> {
             [row.diagnosis.as_deref(), row.remedy.as_deref()].map(Option::unwrap_or_default);
         let first = format!("  {} is {}: {diagnosis}", name(row), row.state);
         for line in [first, format!("    {remedy}")] {
-            let line = crate::log::escape(&line);
+            let line = pico_io::log::escape(&line);
             section += &(wrapped(&line, 4, width.unwrap_or(usize::MAX)) + "\n");
         }
     }

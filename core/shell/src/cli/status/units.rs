@@ -1,6 +1,6 @@
 //! Formats the numbers in traffic responses.
 
-use crate::log::units;
+use pico_io::log::units;
 use std::time::Duration;
 
 /// Formats milliseconds as in `0.4ms`, `12ms` or `2.1s`, and a missing value as `-`.

@@ -3,12 +3,12 @@
 use super::PAGE_MAX;
 use super::traffic::Problems;
 use super::units::and_more;
-use crate::admin::json::{
+use crate::cli::table::{Table, entries};
+use pico_io::admin::json::{
     Cluster, Endpoint, Endpoints, Gossip, Links, Nodes, Revocations, Tunnels,
 };
-use crate::cli::table::{Table, entries};
-use crate::log::units::{latency, span};
-use crate::sys::clock::Clock;
+use pico_io::log::units::{latency, span};
+use pico_io::sys::clock::Clock;
 use serde::de::DeserializeOwned;
 use std::fmt::{Display, Write as _};
 use std::io;
@@ -88,7 +88,7 @@ pub(super) fn endpoint(fetch: Fetch<'_>, width: Width, problems: &Problems) -> i
         }
         Page { total: found.nodes_total, next: None, complete: true }
     })?;
-    Ok(text + &note.map(|note| format!("\n{}\n", crate::log::escape(&note))).unwrap_or_default())
+    Ok(text + &note.map(|note| format!("\n{}\n", pico_io::log::escape(&note))).unwrap_or_default())
 }
 
 /// Returns the state of an endpoint if its traffic shows a problem.

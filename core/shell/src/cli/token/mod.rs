@@ -3,16 +3,6 @@
 mod show;
 
 use super::option;
-use crate::auth::token::{self, ADMIN, ADMIN_READ, PORTS};
-use crate::config::{Refusal, long_duration};
-use crate::driver::process;
-use crate::log;
-use crate::parse::cluster_keys::read_key_file;
-use crate::parse::file_name;
-use crate::parse::invite::contains_invite;
-use crate::run::Failure;
-use crate::sys::clock::Clock;
-use crate::sys::platform::Platform;
 use clap::builder::{
     NonEmptyStringValueParser, PathBufValueParser, PossibleValuesParser, TypedValueParser as _,
 };
@@ -20,6 +10,16 @@ use clap::{Arg, ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use pico_core::auth::{EndpointPattern, TOKEN_MAX};
 use pico_core::gossip::Key;
+use pico_io::auth::token::{self, ADMIN, ADMIN_READ, PORTS};
+use pico_io::config::{Refusal, long_duration};
+use pico_io::driver::process;
+use pico_io::log;
+use pico_io::parse::cluster_keys::read_key_file;
+use pico_io::parse::file_name;
+use pico_io::parse::invite::contains_invite;
+use pico_io::run::Failure;
+use pico_io::sys::clock::Clock;
+use pico_io::sys::platform::Platform;
 use serde_json::{Value, json};
 use std::io;
 use std::path::PathBuf;

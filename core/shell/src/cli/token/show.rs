@@ -1,21 +1,21 @@
 //! `pico token show`: prints a token's claims and optionally verifies the token.
 
 use super::{FILE, KEYS_FILE, RULES_FILE};
-use crate::auth::{self, Claims, date, token};
-use crate::config::Refusal;
-use crate::log::{self, escape};
-use crate::parse::cluster_keys::read_key_file;
-use crate::parse::invite::{self, contains_invite};
-use crate::parse::secret;
-use crate::parse::text::decode;
-use crate::run::Failure;
-use crate::sys::clock::Clock;
-use crate::sys::platform::Platform;
-use crate::sys::reload::read_all;
 use clap::ArgMatches;
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::admin::is_read_only;
 use pico_core::internal::management::is_credential;
+use pico_io::auth::{self, Claims, date, token};
+use pico_io::config::Refusal;
+use pico_io::log::{self, escape};
+use pico_io::parse::cluster_keys::read_key_file;
+use pico_io::parse::invite::{self, contains_invite};
+use pico_io::parse::secret;
+use pico_io::parse::text::decode;
+use pico_io::run::Failure;
+use pico_io::sys::clock::Clock;
+use pico_io::sys::platform::Platform;
+use pico_io::sys::reload::read_all;
 use serde_json::Value;
 use std::fmt::Write as _;
 use std::io;

@@ -17,7 +17,7 @@ pub(crate) struct InProcessServices {
 }
 
 impl Agent {
-    /// Builds a listener with a placeholder service, for [`Self::serve_in_process`].
+    /// Builds a listener with a placeholder service, for `serve_in_process`.
     #[doc(hidden)]
     pub fn in_process_listener(endpoint: &str) -> Result<Listener, Refusal> {
         Ok(listener(endpoint, "localhost:80")?.0)

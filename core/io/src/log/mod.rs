@@ -410,7 +410,7 @@ pub fn print(line: &str) {
     LINES.add(&escape(line));
 }
 
-/// Like [`print`], but for Pico's own text, which may have colors and several lines.
+/// Like [`print()`], but for Pico's own text, which may have colors and several lines.
 pub fn print_unescaped(text: &str) {
     LINES.add(text);
 }
@@ -475,7 +475,7 @@ pub fn ask(question: &str) -> io::Result<String> {
     Ok(answer.trim().to_owned())
 }
 
-/// Calls `callback` once, when a write of [`print`]ed lines finds that the reader closed the pipe.
+/// Calls `callback` once, when a write of [`print()`]ed lines finds that the reader closed the pipe.
 /// A closed terminal is not detected here: the operating system reports that with a signal.
 pub fn on_stdout_closed(callback: impl FnOnce() + Send + 'static) {
     LINES.on_pipe_closed(Box::new(callback));
@@ -501,9 +501,9 @@ pub fn finish() {
 /// A live screen that shares the terminal with the log.
 pub struct Screen {
     /// Displays log lines. Returns `false` if the screen is no longer active.
-    pub(crate) scroll: fn(&str) -> bool,
+    pub scroll: fn(&str) -> bool,
     /// Draws the last frame and restores the terminal.
-    pub(crate) finish: fn(),
+    pub finish: fn(),
 }
 
 /// Routes log lines through `screen` whenever standard error is a terminal.

@@ -29,13 +29,13 @@ use table::{Difference, Entry, Table};
 /// How to reload an agent's configuration.
 pub struct Reload {
     /// The configuration file.
-    pub(crate) file: PathBuf,
+    pub file: PathBuf,
     /// The effective value of each key at startup.
-    pub(crate) settings: Vec<Setting>,
+    pub settings: Vec<Setting>,
     /// Loads the configuration as it was loaded at startup.
-    pub(crate) load: Box<dyn Fn() -> Loaded + Send + Sync>,
+    pub load: Box<dyn Fn() -> Loaded + Send + Sync>,
     /// Receives each new configuration and its changed listeners, before the workers do.
-    pub(crate) notify: Box<Notify>,
+    pub notify: Box<Notify>,
 }
 
 type Loaded = Result<(Agent, Vec<Setting>), Refusal>;

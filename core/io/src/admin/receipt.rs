@@ -10,21 +10,24 @@ use serde::{Deserialize, Serialize};
 /// The response to a revoke or disconnect request.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct Ended {
+    /// The revocation that was added.
     #[serde(flatten)]
-    pub(crate) revocation: Revocation,
+    pub revocation: Revocation,
     /// The number of this node's tunnels that the revocation closes.
-    pub(crate) tunnels: Option<usize>,
+    pub tunnels: Option<usize>,
     /// Missing for a disconnect request, and in the responses of older nodes.
     #[serde(flatten)]
-    pub(crate) extent: Option<Extent>,
+    pub extent: Option<Extent>,
 }
 
 /// The response to a request that removes revocations.
 #[derive(Serialize, Deserialize, Debug)]
 pub struct Removed {
-    pub(crate) removed: Vec<Revocation>,
+    /// The revocations that were removed.
+    pub removed: Vec<Revocation>,
+    /// How far the removal extends.
     #[serde(flatten)]
-    pub(crate) extent: Extent,
+    pub extent: Extent,
 }
 
 /// How far a change to the revocations extends.
@@ -33,7 +36,7 @@ pub struct Extent {
     pub(crate) stored: bool,
     /// The ports that require no token, where the change has no effect.
     pub open_ports: Vec<String>,
-    /// The number of nodes that are too old to apply the whole change.
+    /// The number of nodes that predate issuers and removals.
     pub older_nodes: usize,
     /// The limitations of the change, as sentences.
     pub warnings: Vec<String>,

@@ -78,12 +78,14 @@ impl Plan {
 
     /// Makes the agent apply the changes of its configuration file.
     #[doc(hidden)]
+    #[must_use]
     pub fn with_reload(self, reload: Reload) -> Self {
         Self { reload: Some(reload), ..self }
     }
 
     /// Sets the `Host` header for a server that is dialed by its IP address.
     #[doc(hidden)]
+    #[must_use]
     pub fn with_authority(self, authority: Option<String>) -> Self {
         Self { authority, ..self }
     }

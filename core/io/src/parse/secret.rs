@@ -17,7 +17,7 @@ pub(crate) fn read_secret_line(name: &str, file: &Path) -> Result<String, String
     only_line(name, file, &read(name, file)?)
 }
 
-/// Like [`read_secret_line`], but returns the whole file if it contains an invite.
+/// Like `read_secret_line`, but returns the whole file if it contains an invite.
 pub fn line_or_invite(name: &str, file: &Path) -> Result<String, String> {
     let text = read(name, file)?;
     if invite::contains_invite(&text) { Ok(text) } else { only_line(name, file, &text) }

@@ -3,7 +3,7 @@
 /// Makes the consoles of standard output and standard error interpret escape sequences. Returns
 /// `false` if a console cannot do that, and would print them instead.
 #[cfg(windows)]
-pub(crate) fn enable_escapes() -> bool {
+pub fn enable_escapes() -> bool {
     use winapi_util::HandleRef;
     use winapi_util::console::{mode, set_mode};
     /// `ENABLE_PROCESSED_OUTPUT` and `ENABLE_VIRTUAL_TERMINAL_PROCESSING`.

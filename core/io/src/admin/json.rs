@@ -1,6 +1,5 @@
 //! JSON types of the status API, as described in `spec/openapi.json`. A node serializes them, and
 //! `pico status` deserializes them.
-#![expect(clippy::struct_field_names, reason = "field names must match the JSON keys")]
 
 use super::receipt::{Ended, Removed};
 use pico_core::auth;

@@ -143,7 +143,8 @@ const COPIES_MAX: usize = 4;
 /// The length from which a word may be a line of a wrapped invite.
 const LONG_WORD: usize = 16;
 
-pub(crate) const NEWER: &str = "the invite is from a newer version of Pico; upgrade to use it";
+/// The error message for an invite in an unknown format.
+pub const NEWER: &str = "the invite is from a newer version of Pico; upgrade to use it";
 /// The error message for an invite that cannot be decoded.
 pub const DAMAGED: &str = "the invite is incomplete or damaged; copy the whole line again";
 /// The error message for an invite in place of another value.

@@ -24,10 +24,12 @@ pub(super) struct Bound {
 
 /// The thread of an admin port or an inspector, which serves requests until this value is dropped.
 pub struct Running {
-    pub(crate) post: Post<Message>,
+    /// The mailbox of the thread's state machine.
+    pub post: Post<Message>,
     /// The address of the thread's state machine.
-    pub(crate) address: Address,
-    pub(crate) threads: Threads<()>,
+    pub address: Address,
+    /// The thread.
+    pub threads: Threads<()>,
 }
 
 impl Bound {

@@ -39,7 +39,7 @@ pub(super) fn identifier(claims: &Claims, claim: &'static str) -> Result<Option<
     }
 }
 
-/// Returns the ID under which a token is revoked: its `jti`, or else its [`fingerprint`].
+/// Returns the ID under which a token is revoked: its `jti`, or else its `fingerprint`.
 pub fn token_id(claims: &Claims, token: &[u8]) -> String {
     identifier(claims, "jti").ok().flatten().unwrap_or_else(|| fingerprint(token))
 }
