@@ -21,6 +21,12 @@ class Crates:
 
     def __init__(self, documents: dict[str, Json]) -> None:
         self._documents = documents
+        for crate, document in documents.items():
+            # A private module has no path, but a glob re-export can refer to it.
+            for item_id, item in document["index"].items():
+                if "module" in item["inner"]:
+                    entry = {"crate_id": 0, "kind": "module", "path": [crate, item_id]}
+                    document["paths"].setdefault(item_id, entry)
         # The items that these crates define, each with its crate.
         self.items: dict[Definition, tuple[str, Json]] = {
             self.definition(crate, item_id): (crate, document["index"][item_id])

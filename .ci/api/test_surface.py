@@ -71,6 +71,7 @@ COMPATIBLE = [
     ("pub fn f<T: Send>(_: &T) {}", "pub fn f<U>(_: &U) where U: ?Sized {}"),
     ("pub struct S; impl S { pub fn f(_: S) {} }", "pub struct S; impl S { pub fn f(_: Self) {} }"),
     ("pub struct S;", "mod private { pub struct S; } pub use private::S;"),
+    ("pub struct S;", "mod private { pub struct S; } pub use private::*;"),
     (
         "pub trait T { type A; } pub struct S; impl T for S { type A = S; }",
         """pub trait T { type A; } pub struct S;
