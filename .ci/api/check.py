@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Fails if a Rust program written for a released commit might no longer compile.
 
-Usage: .ci/api/check.py COMMIT
+Usage: .ci/api/check.py COMMIT...
 """
 
 import json
@@ -20,10 +20,13 @@ ROOT = Path(__file__).resolve().parents[2]
 CRATES = {
     "pico": "pico",
     "pico_core": "core",
+    "pico_io": "core/io",
     "pico_shell": "core/shell",
     "pico_runtime_tokio": "runtime-tokio",
     "pico_runtime_async_std": "runtime-async-std",
 }
+# Version 0.1.3. Hidden items are part of the API of this release and of earlier ones.
+LAST_WITH_HIDDEN_ITEMS = "236c2452b90c4e5258b128080d02de194be35e31"
 # rustdoc's JSON output is unstable. Both APIs come from one toolchain, so its version does not
 # affect the comparison.
 RUSTDOC_FLAGS = ["-Zunstable-options", "--output-format=json", "--document-hidden-items"]
@@ -49,16 +52,25 @@ def document(tree: Path) -> Crates:
     return Crates({crate: json.loads(file.read_text()) for crate, file in files.items()})
 
 
-def main(commit: str) -> int:
-    with tempfile.TemporaryDirectory() as tree:
-        subprocess.run([ROOT / ".ci/extract", commit, tree], check=True)
-        old = Surface(document(Path(tree)))
-    breaks = old.breaks(Surface(document(ROOT), old.paths))
-    for line in breaks:
-        print(line)
-    print(f"{len(breaks)} breaking changes since {commit[:8]}, in {len(old.offers)} facts")
-    return 1 if breaks else 0
+def promises_hidden_items(commit: str) -> bool:
+    command = ["git", "rev-list", "--max-count=1", f"{LAST_WITH_HIDDEN_ITEMS}..{commit}"]
+    return not subprocess.check_output(command, cwd=ROOT)
+
+
+def main(commits: list[str]) -> int:
+    today = document(ROOT)
+    status = 0
+    for commit in commits:
+        with tempfile.TemporaryDirectory() as tree:
+            subprocess.run([ROOT / ".ci/extract", commit, tree], check=True)
+            old = Surface(document(Path(tree)), with_hidden=promises_hidden_items(commit))
+        breaks = old.breaks(today)
+        for line in breaks:
+            print(line)
+            status = 1
+        print(f"{len(breaks)} breaking changes since {commit[:8]}, in {len(old.offers)} facts")
+    return status
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]) if len(sys.argv) == 2 else __doc__)
+    sys.exit(main(sys.argv[1:]) if len(sys.argv) > 1 else __doc__)

@@ -3,7 +3,7 @@
 from collections import defaultdict
 from collections.abc import Set as AbstractSet
 
-from crates import Crates, Definition, Json
+from crates import Crates, Json, is_hidden
 from scope import Scope, type_parameters
 
 # Compiler-implemented traits that programs cannot name on stable Rust, or that any private
@@ -12,14 +12,17 @@ IGNORED_TRAITS = {"Freeze", "RefUnwindSafe", "StructuralPartialEq", "UnsafeUnpin
 
 
 class Surface:
-    """What programs can rely on, including items that are hidden from the documentation."""
+    """What programs can rely on in one version of the crates."""
 
-    def __init__(self, crates: Crates, released_paths: AbstractSet[str] = frozenset()) -> None:
-        """Describes `crates`.
+    def __init__(
+        self, crates: Crates, *, with_hidden: bool, released_paths: AbstractSet[str] | None = None
+    ) -> None:
+        """Describes `crates`, with or without the items that are hidden from the documentation.
 
-        An item with several public paths is named by one of `released_paths`, so that moving or
-        renaming it behind a re-export or an alias makes no difference.
+        With `released_paths`, other paths are ignored. Each item then has the same name as in the
+        release, so that moving or renaming it behind a re-export or an alias makes no difference.
         """
+        self._with_hidden = with_hidden
         self._crates = crates
         # Facts that must stay true, such as a path, a signature or a trait implementation.
         self.offers: set[str] = set()
@@ -29,26 +32,42 @@ class Surface:
         # cannot be compared with concrete ones.
         self._blankets: set[str] = set()
 
-        # The `internal` modules are not part of the API.
-        exports = [it for it in crates.exports() if "internal" not in it.path.split("::")]
-        self.paths = {export.path for export in exports}
-        paths: dict[Definition, set[str]] = defaultdict(set)
-        for export in exports:
-            paths[export.definition].add(export.path)
-        names = {it: min(each & released_paths or each) for it, each in paths.items()}
-        for definition, name in names.items():
-            if definition in crates.items:
-                crate, item = crates.items[definition]
-                self._describe(Scope(crates, names, crate), item, name)
-        for path, definition, is_alias in exports:
-            name = names[definition]
-            self.offers.add(path if path == name else f"{path} = {name}")
+        everything = list(crates.exports())
+        exports = [it for it in everything if not it.is_internal]
+        if released_paths is not None:
+            exports = [it for it in exports if it.path in released_paths]
+        stable = [it for it in exports if with_hidden or not it.is_hidden]
+        described = {it.definition for it in stable}
+        # Items of these crates that have a public path, but none in the stable API.
+        self._unstable = ({it.definition for it in everything} & crates.items.keys()) - described
+        # A stable signature can mention a hidden type, which therefore needs a name too.
+        named = stable + [it for it in exports if it.definition not in described]
+        self._paths = {it.path for it in named}
+        # Of several paths, the first in alphabetical order is the name.
+        names = {it.definition: it.path for it in sorted(named, reverse=True)}
+
+        for definition in described & crates.items.keys():
+            crate, item = crates.items[definition]
+            self._describe(Scope(crates, names, crate), item, names[definition])
+        if released_paths is not None:
+            # A type may have moved to an inner crate without some of its implementations.
+            for crate, impl, subject in crates.downstream_impls():
+                if subject in described:
+                    self._describe_impl(Scope(crates, names, crate), impl, names[subject])
+        for export in stable:
+            path, name = export.path, names[export.definition]
+            # Two paths to a module can become two modules with the same items.
+            is_module = export.definition[0] == "module"
+            self.offers.add(path if path == name or is_module else f"{path} = {name}")
             # An alias does not provide the constructor of a tuple or unit struct.
-            if not is_alias and self._demands.get(fields_of(name), set()) & {"(tuple)", "(unit)"}:
+            forms = self._demands.get(fields_of(name), set())
+            if not export.is_alias and forms & {"(tuple)", "(unit)"}:
                 self.offers.add(f"the constructor {path}")
 
-    def breaks(self, new: "Surface") -> list[str]:
-        """Returns the differences that can stop a program written for this API from compiling."""
+    def breaks(self, crates: Crates) -> list[str]:
+        """Returns the changes in `crates` that can stop a program for this API from compiling."""
+        # Hiding an item does not remove it, and a hidden variant or field still extends its type.
+        new = Surface(crates, with_hidden=True, released_paths=self._paths)
         found = [
             f"removed or changed: {offer}"
             for offer in self.offers - new.offers
@@ -69,8 +88,9 @@ class Surface:
             case "struct" | "variant":
                 self._describe_fields(scope, inner["kind"], name, is_exhaustive)
             case "enum":
-                variants = self._crates.public(scope.crate, inner["variants"])
-                if is_exhaustive:
+                variants = self._stable(scope, inner["variants"])
+                # A `match` needs a wildcard arm for hidden variants.
+                if is_exhaustive and len(variants) == len(inner["variants"]):
                     self.offers.add(f"exhaustive match on {name}")
                     self._demands[f"the variants of {name}"] = {it["name"] for it in variants}
                 self._describe_members(scope, variants, name)
@@ -87,9 +107,14 @@ class Surface:
                 self._fix_bounds(name, {f"Self: {it}" for it in scope.bounds(inner["bounds"])})
         if kind in ("struct", "enum", "trait"):
             impls = inner["implementations" if kind == "trait" else "impls"]
-            for impl in self._crates.public(scope.crate, impls):
+            for impl in self._stable(scope, impls):
                 outside = Scope(self._crates, scope.names, scope.crate)
                 self._describe_impl(outside, impl["inner"]["impl"], name)
+
+    def _stable(self, scope: Scope, item_ids: list[int | None]) -> list[Json]:
+        """Returns the members or implementations with these IDs that are part of the API."""
+        items = self._crates.public(scope.crate, item_ids)
+        return [it for it in items if self._with_hidden or not is_hidden(it)]
 
     def _describe_members(self, scope: Scope, members: list[Json], name: str) -> None:
         for member in members:
@@ -119,11 +144,12 @@ class Surface:
         body: Json
         form, body = ("unit", []) if isinstance(shape, str) else next(iter(shape.items()))
         is_named = isinstance(body, dict)
-        fields = self._crates.public(scope.crate, body["fields"] if is_named else body)
+        field_ids = body["fields"] if is_named else body
+        fields = self._stable(scope, field_ids)
         for field in fields:
             self.offers.add(f"{name}.{field['name']}: {scope.type(field['inner']['struct_field'])}")
-        has_private = body["has_stripped_fields"] if is_named else None in body
-        if is_exhaustive and not has_private:
+        has_others = len(fields) < len(field_ids) or (is_named and body["has_stripped_fields"])
+        if is_exhaustive and not has_others:
             self.offers.add(f"literal and exhaustive pattern of {name}")
             self._demands[fields_of(name)] = {f"({form})", *(field["name"] for field in fields)}
 
@@ -138,27 +164,31 @@ class Surface:
         self._limit_bounds(name, {"unsafe"} if header["is_unsafe"] else set())
 
     def _describe_trait(self, scope: Scope, trait: Json, name: str) -> None:
-        members = self._crates.public(scope.crate, trait["items"])
+        members = self._stable(scope, trait["items"])
         self._describe_members(scope, members, name)
         self._fix_bounds(name, {f"Self: {it}" for it in scope.bounds(trait["bounds"])})
         if trait["is_dyn_compatible"]:
             self.offers.add(f"dyn {name}")
         defaults = {"function": "has_body", "assoc_const": "value", "assoc_type": "type"}
         required = self._demands[f"the required items of {name}"]
-        for member in members:
+        # An implementation must define the required items even if they are hidden.
+        for member in self._crates.public(scope.crate, trait["items"]):
             [(kind, inner)] = member["inner"].items()
             if not inner[defaults[kind]]:
                 required.add(member["name"])
-            if generics := inner.get("generics"):
+            if member in members and (generics := inner.get("generics")):
                 bounds = scope.within(generics).predicates(generics)
                 self._fix_bounds(f"{name}::{member['name']}", bounds)
 
     def _describe_impl(self, scope: Scope, impl: Json, name: str) -> None:
+        mentioned = self._crates.mentions(scope.crate, [impl["trait"], impl["for"]])
+        if not self._with_hidden and not self._unstable.isdisjoint(mentioned):
+            return
         if not impl["blanket_impl"]:
             scope = scope.within(impl["generics"])
         subject = scope.type(impl["for"])
         scope = scope.binding({"Self": subject})
-        members = self._crates.public(scope.crate, impl["items"])
+        members = self._stable(scope, impl["items"])
         if not impl["trait"]:
             self._describe_members(scope, members, name)
             for member in members:
