@@ -6,14 +6,19 @@
 use crate::hostile::handshake;
 use crate::time_of_day::library;
 use crate::tokens::{Folder, now};
-use pico_sim::e2e::{Client, Runtime, Server, reserved_address, skip_without, until_some};
+use data_encoding::BASE64;
+use pico_sim::e2e::{
+    Client, Head, PATIENCE, Process, Runtime, Server, reserved_address, skip_without, until,
+    until_some,
+};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::time_provider::TimeProvider;
-use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::Value;
 use std::fs;
+use std::io::{BufReader, Write as _};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -23,11 +28,16 @@ use std::time::Duration;
 pico_sim::once!(
     node_restores_revocations_history_and_certificates_that_a_release_stored,
     profile_and_invite_of_a_release_select_the_same_server_token_and_ca,
+    node_restores_managed_objects_that_a_release_stored,
+    backup_of_a_release_restores_the_same_state,
     backup_of_format_1_restores_every_type_of_object,
 );
 
 /// The directories in `tests/stored`.
-const RELEASES: [&str; 1] = ["0.1.2"];
+const RELEASES: [&str; 2] = ["0.1.2", "0.1.3"];
+
+/// The releases that have managed objects and backups, which is all but 0.1.2.
+const RELEASES_WITH_OBJECTS: &[&str] = RELEASES.split_at(1).1;
 
 fn node_restores_revocations_history_and_certificates_that_a_release_stored(on: &'static Runtime) {
     for files in RELEASES.into_iter().filter_map(|release| Files::copy(on, release)) {
@@ -37,9 +47,7 @@ fn node_restores_revocations_history_and_certificates_that_a_release_stored(on: 
             assert_certificates_are_served(&files, &server);
             assert_status_is_as_recorded(&files, &server);
             assert_only_revoked_tokens_are_rejected(&files, &server);
-            server.process.terminate();
-            let ended = server.process.wait();
-            assert!(ended.status.success(), "{ended:?}");
+            stop(server);
         }
     }
 }
@@ -62,6 +70,25 @@ fn profile_and_invite_of_a_release_select_the_same_server_token_and_ca(on: &'sta
         fs::remove_dir_all(files.path("config")).unwrap();
         files.run(&["login", files.read("invite").trim()]);
         assert_eq!(settings(), stored);
+    }
+}
+
+fn node_restores_managed_objects_that_a_release_stored(on: &'static Runtime) {
+    for files in RELEASES_WITH_OBJECTS.iter().filter_map(|release| Files::copy(on, release)) {
+        assert_objects_keep_their_meaning(&files, files.start_node());
+    }
+}
+
+fn backup_of_a_release_restores_the_same_state(on: &'static Runtime) {
+    for files in RELEASES_WITH_OBJECTS.iter().filter_map(|release| Files::copy(on, release)) {
+        fs::remove_dir_all(files.path("state")).unwrap();
+        let server = files.start_node();
+        files.query(&server, "restore backup");
+        assert_certificates_are_served(&files, &server);
+        assert_only_revoked_tokens_are_rejected(&files, &server);
+        let revocations = &files.query(&server, "status revocations")["revocations"];
+        assert_same_rows(revocations, &json(&files.read("revocations.json"))["revocations"]);
+        assert_objects_keep_their_meaning(&files, server);
     }
 }
 
@@ -95,45 +122,120 @@ fn backup_of_format_1_restores_every_type_of_object(on: &'static Runtime) {
     }
 }
 
+fn assert_objects_keep_their_meaning(files: &Files, server: Server) {
+    assert_objects_are_as_recorded(files, &server);
+    stop(server);
+    // The second start reads what the first may have rewritten.
+    let server = files.start_node();
+    assert_objects_are_as_recorded(files, &server);
+    // These come last, because they change the usage and the credentials' times of last use.
+    assert_credentials_are_enforced(files, &server);
+    assert_rules_and_domains_are_enforced(files, &server);
+}
+
 /// Completes a TLS handshake for each certificate. The CA that issued them no longer exists.
 fn assert_certificates_are_served(files: &Files, server: &Server) {
-    let mut roots = RootCertStore::empty();
-    roots.add(CertificateDer::from_pem_file(files.path("issuer.pem")).unwrap()).unwrap();
-    let clock = Arc::new(FixedTime(files.time));
-    let config = ClientConfig::builder_with_details(Arc::new(default_provider()), clock);
-    let config = config.with_safe_default_protocol_versions().unwrap();
-    let config = Arc::new(config.with_root_certificates(roots).with_no_client_auth());
     for name in ["pico.test", "shop.pico.test"] {
         until_some(name, || {
-            let mut tls = ClientConnection::new(config.clone(), name.try_into().unwrap()).unwrap();
-            tls.complete_io(&mut TcpStream::connect(server.proxy).unwrap()).ok()
+            files.tls_client(name).complete_io(&mut TcpStream::connect(server.proxy).unwrap()).ok()
         });
     }
 }
 
-/// Compares each list with the one that the release printed. New fields are allowed.
 fn assert_status_is_as_recorded(files: &Files, server: &Server) {
-    let token = files.run(&["token", "create", "--port=admin", "--keys-file=tokens.keys"]);
-    fs::write(files.path("admin.token"), token).unwrap();
-    let url = format!("--admin.url=http://{}", server.admin);
-    for (query, list) in [
-        (&["certificates"][..], "certificates"),
-        (&["revocations"], "revocations"),
-        (&["history", "by-subject"], "items"),
+    for (command, file, list) in [
+        ("status certificates", "certificates.json", "certificates"),
+        ("status revocations", "revocations.json", "revocations"),
+        ("status history by-subject", "history.json", "items"),
     ] {
-        let flags = ["--json", "--token-file=admin.token", &url];
-        let now = json(&files.run(&[&["status"], query, &flags].concat()));
-        let recorded = json(&files.read(&format!("{}.json", query[0])));
-        let [now, recorded] = [&now, &recorded].map(|all| all[list].as_array().unwrap());
-        assert!(!now.is_empty() && now.len() == recorded.len(), "{now:#?} != {recorded:#?}");
-        for (now, recorded) in now.iter().zip(recorded) {
-            for (field, value) in recorded.as_object().unwrap() {
-                // A node's name is random, and text for people may be reworded.
-                if !["nodes", "message", "hint"].contains(&field.as_str()) {
-                    assert_eq!(&now[field], value, "{field} of {now:#}");
-                }
+        assert_same_rows(&files.query(server, command)[list], &json(&files.read(file))[list]);
+    }
+}
+
+fn assert_objects_are_as_recorded(files: &Files, server: &Server) {
+    for (command, list) in [
+        ("tenant list", "tenants"),
+        ("credential list acme", "credentials"),
+        ("rule list", "rules"),
+        ("domain list", "domains"),
+        ("usage", "usage"),
+    ] {
+        let recorded = json(&files.read(&format!("{list}.json")));
+        assert_same_rows(&files.query(server, command)[list], &recorded[list]);
+    }
+    // Ignore the entries that writing and restoring the backup have added.
+    let changes = |audit: Value| {
+        let all = audit["changes"].as_array().unwrap().iter();
+        all.filter(|it| it["object"] != "backup" && it["action"] != "restore").cloned().collect()
+    };
+    let recorded = changes(json(&files.read("audit.json")));
+    assert_same_rows(&changes(files.query(server, "status audit")), &recorded);
+}
+
+/// Compares a list with the one that the release printed. New fields are allowed.
+fn assert_same_rows(now: &Value, recorded: &Value) {
+    let [now, recorded] = [now, recorded].map(|list| list.as_array().unwrap());
+    assert!(!now.is_empty() && now.len() == recorded.len(), "{now:#?} != {recorded:#?}");
+    for (now, recorded) in now.iter().zip(recorded) {
+        for (field, value) in recorded.as_object().unwrap() {
+            // A node's name is random, and text for people may be reworded.
+            if !["nodes", "message", "hint"].contains(&field.as_str()) {
+                assert_eq!(&now[field], value, "{field} of {now:#}");
             }
         }
+    }
+}
+
+fn assert_credentials_are_enforced(files: &Files, server: &Server) {
+    let token = |name: &str| files.read(&format!("{name}.token"));
+    for (name, endpoint, status) in [
+        ("connect", "acme-web", "101"),
+        ("connect", "other", "403"),
+        ("narrow", "acme-web", "403"),
+        ("revoked", "acme-web", "401"),
+        ("deleted", "acme-web", "401"),
+        ("suspended-tenant", "suspended", "423"),
+        ("deleted-tenant", "deleted", "401"),
+    ] {
+        assert_eq!(register(server, endpoint, &token(name)), status, "{name} for {endpoint}");
+    }
+    for (name, status) in [("manage", 200), ("connect", 401)] {
+        let header = format!("authorization: Bearer {}\r\n", token(name).trim());
+        let mut client = Client::connect(server.admin);
+        client.head("GET", "/rules", "-", &header);
+        assert_eq!(client.response("GET").status, status, "{name}");
+    }
+}
+
+fn assert_rules_and_domains_are_enforced(files: &Files, server: &Server) {
+    // The node's admin port serves as the agent's service.
+    let mut command = files.command();
+    command.args(["agent", "http", "acme-api", &server.admin.to_string()]);
+    command.arg(format!("--connect.url=http://{}", server.upstream));
+    let mut agent = Process::start("agent", command.arg("--connect.token-file=narrow.token"));
+    agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
+
+    let status = |request: &str, host: &str, user: &str| {
+        let socket = TcpStream::connect(server.proxy).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut tls = StreamOwned::new(files.tls_client("pico.test"), socket);
+        let user = BASE64.encode(user.as_bytes());
+        write!(tls, "{request} HTTP/1.1\r\nhost: {host}\r\nauthorization: Basic {user}\r\n\r\n")
+            .unwrap();
+        Head::read(&mut BufReader::new(tls)).unwrap().unwrap().word(1).to_owned()
+    };
+    until("the endpoint to respond", || {
+        status("GET /health", "acme-api.pico.test", "ann:sesame") == "200"
+    });
+    for (request, host, user, expected) in [
+        ("GET /health", "api.acme.test", "ann:sesame", "200"),
+        ("GET /health", "api.acme.test", "ann:wrong", "401"),
+        ("GET /ready", "api.acme.test", "ann:sesame", "404"),
+        ("DELETE /health", "api.acme.test", "ann:sesame", "405"),
+        ("GET /health", "acme-web.pico.test", "ann:sesame", "403"),
+        ("GET /health", "suspended.pico.test", "ann:sesame", "403"),
+    ] {
+        assert_eq!(status(request, host, user), expected, "{request} at {host} as {user}");
     }
 }
 
@@ -154,6 +256,12 @@ fn register(server: &Server, endpoint: &str, token: &str) -> String {
     let mut agent = Client::connect(server.upstream);
     agent.send(request.replacen("\r\n", &header, 1)).unwrap();
     agent.next_head().word(1).to_owned()
+}
+
+fn stop(server: Server) {
+    server.process.terminate();
+    let ended = server.process.wait();
+    assert!(ended.status.success(), "{ended:?}");
 }
 
 /// A scratch copy of one release's files.
@@ -194,6 +302,24 @@ impl Files {
         let ports = ["proxy.redirect", "acme.dns.bind"];
         let [http, dns] = ports.map(|port| format!("--{port}-addr={}", reserved_address()));
         Server::start_as(self.command(), &["--config=pico.yaml", "--drain-delay=0s", &http, &dns])
+    }
+
+    /// Returns a TLS client that trusts the release's CA, at the time when the files were written.
+    fn tls_client(&self, name: &'static str) -> ClientConnection {
+        let mut roots = RootCertStore::empty();
+        roots.add(CertificateDer::from_pem_file(self.path("issuer.pem")).unwrap()).unwrap();
+        let clock = Arc::new(FixedTime(self.time));
+        let config = ClientConfig::builder_with_details(Arc::new(default_provider()), clock);
+        let config = config.with_safe_default_protocol_versions().unwrap();
+        let config = config.with_root_certificates(roots).with_no_client_auth();
+        ClientConnection::new(Arc::new(config), name.try_into().unwrap()).unwrap()
+    }
+
+    /// Runs a command of space-separated words against `server`, and returns its JSON output.
+    fn query(&self, server: &Server, command: &str) -> Value {
+        let url = format!("--url=http://{}", server.admin);
+        let words = command.split(' ').chain(["--json", "--config=pico.yaml", &url]);
+        json(&self.run(&words.collect::<Vec<_>>()))
     }
 
     /// Runs a command that must succeed, and returns its standard output.
