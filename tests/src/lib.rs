@@ -19,7 +19,6 @@ pub mod explain;
 pub mod fuzz;
 pub mod gossip;
 pub mod hash;
-pub mod inspector;
 pub mod kernel;
 pub mod laws;
 pub mod login;
@@ -37,9 +36,3 @@ pub mod table;
 pub mod tls;
 
 mod runtimes;
-
-/// Runs the examples in the embedding guides as doctests.
-#[cfg(doctest)]
-#[doc = include_str!("../../docs/embed.md")]
-#[doc = include_str!("../../docs/crates.md")]
-mod embed {}

@@ -73,7 +73,7 @@ const CHUNKS: [&str; 18] = [
 ];
 
 /// Generates a message or a fragment of one: a response if `server` is set, otherwise a request.
-pub(crate) fn fragment(choices: &mut Choices, server: bool) -> Vec<u8> {
+pub fn fragment(choices: &mut Choices, server: bool) -> Vec<u8> {
     match choices.below(5) {
         0 | 1 => {
             let mut text = head(choices, server);

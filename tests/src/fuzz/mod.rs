@@ -13,11 +13,10 @@ mod http1_client;
 mod http1_flow;
 mod http1_relay;
 mod http1_server;
-pub(crate) mod http1_text;
+pub mod http1_text;
 mod http2_client;
 mod http2_frames;
 mod http2_server;
-mod inspector;
 mod invite;
 mod link;
 mod login;
@@ -37,11 +36,10 @@ use crate::{laws, model};
 /// The signature of a fuzz target.
 pub type Target = fn(&[u8]);
 
-/// All fuzz targets and their names.
-pub const TARGETS: [(&str, Target); 39] = [
+/// The fuzz targets and their names. `pico_tests::fuzz` has those of the command line.
+pub const TARGETS: [(&str, Target); 37] = [
     ("acme", acme),
     ("agent", agent),
-    ("bench", bench),
     ("chain", chain),
     ("client_hello", client_hello),
     ("dns", dns),
@@ -55,7 +53,6 @@ pub const TARGETS: [(&str, Target); 39] = [
     ("http1_server", http1_server),
     ("http2_client", http2_client),
     ("http2_server", http2_server),
-    ("inspector", inspector),
     ("invite", invite),
     ("login", login),
     ("management", management),
@@ -90,19 +87,9 @@ pub fn agent(data: &[u8]) {
     laws::hold::<laws::agent::Agent>(data);
 }
 
-/// Fuzzes the load generator of `pico bench http`.
-pub fn bench(data: &[u8]) {
-    laws::hold::<laws::bench::Load>(data);
-}
-
 /// Fuzzes the whole path from a client through a node and an agent to a service.
 pub fn chain(data: &[u8]) {
     chain::play(data);
-}
-
-/// Fuzzes the request inspector: its decoders, its masking and its API.
-pub fn inspector(data: &[u8]) {
-    inspector::run(data);
 }
 
 /// Fuzzes the parser that finds the server name in a TLS handshake.

@@ -3,10 +3,10 @@
 use super::greet::upgrade_response;
 use super::hosted::{WINDOW_MAX, check_outboxes, pick_with_shortcuts, run_peers};
 use super::tunnel::{Act, Peer, draw_act};
-use super::wires::wires_of_host;
 use super::{Event, Seen, Subject, passwords};
 use crate::choices::Choices;
 use crate::fuzz::http1_text;
+use crate::wires_of_host;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 use core::time::Duration;

@@ -4,9 +4,9 @@
 //! Each read from a client becomes one WebSocket message, so the output is compared only between
 //! runs that split reads identically.
 
-use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
 use crate::choices::Choices;
+use crate::wires_of_host;
 use bytes::BytesMut;
 use core::net::{Ipv4Addr, SocketAddr};
 use core::time::Duration;

@@ -56,7 +56,7 @@ pub(super) fn check_outboxes(
 
 /// Adds an input to the trace hash. Datagrams are hashed as raw bytes, because formatting them is
 /// slow.
-pub(super) fn sum_input<L: Debug + 'static>(input: &Input<L>, sum: &mut Hash) {
+pub fn sum_input<L: Debug + 'static>(input: &Input<L>, sum: &mut Hash) {
     match input {
         Input::Datagram { from, bytes } => {
             sum.number(from.port().into());
@@ -80,7 +80,7 @@ pub(super) fn sum_input<L: Debug + 'static>(input: &Input<L>, sum: &mut Hash) {
 }
 
 /// Adds an action to the trace hash.
-pub(super) fn sum_action<L: Debug + 'static>(action: &Action<L>, sum: &mut Hash) {
+pub fn sum_action<L: Debug + 'static>(action: &Action<L>, sum: &mut Hash) {
     match action {
         Action::Datagram { to, bytes } => {
             sum.number(to.port().into());

@@ -16,11 +16,10 @@
 //! 7. *Totality*: no input causes a panic. This needs no check, because a panic fails the test.
 
 pub mod agent;
-pub mod bench;
 pub mod forward;
 pub mod gossip;
 mod greet;
-mod hosted;
+pub mod hosted;
 pub mod node;
 mod operator;
 pub mod passwords;

@@ -2,10 +2,10 @@
 //! that gossip about a small set of instance IDs and answer sync requests.
 
 use super::gossip::{CLUSTER, GENERATION, ME, MOST, addr};
-use super::wires::wires_of_host;
 use super::{Event, Seen, Subject};
 use crate::check::truth::known;
 use crate::choices::Choices;
+use crate::wires_of_host;
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;

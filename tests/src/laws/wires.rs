@@ -3,6 +3,7 @@
 
 /// Implements the I/O methods for a [`Host`](pico_core::host::Host), with one byte stream per
 /// connection.
+#[macro_export]
 macro_rules! wires_of_host {
     () => {
         fn received(conn: ConnId, bytes: BytesMut) -> <Machine as pico_core::Machine>::Input {
@@ -76,4 +77,4 @@ macro_rules! one_wire {
     };
 }
 
-pub(crate) use {one_wire, wires_of_host};
+pub(crate) use one_wire;

@@ -13,7 +13,7 @@ use pico_core::internal::agent::{InProcess, ListenerId, Message, Options, TcpOpt
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::rpc::{self, Word};
 use pico_core::{Machine as _, Seed};
-use pico_sim::inspector::Inspector;
+use pico_tests::inspector::Inspector;
 use serde_json::{Value, json};
 use std::mem::take;
 use std::time::Duration;

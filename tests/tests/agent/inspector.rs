@@ -5,7 +5,7 @@
 use data_encoding::BASE64;
 use pico_core::id::WorkerId;
 use pico_core::internal::agent::Message;
-use pico_sim::inspector::{Inspector, captured};
+use pico_tests::inspector::{Inspector, captured};
 use serde_json::{Value, json};
 use std::time::Duration;
 

@@ -1,9 +1,13 @@
 //! Replays the saved fuzzing corpora as regression tests.
 
-use pico_sim::fuzz::TARGETS;
+use pico_sim::fuzz::Target;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
+
+fn targets() -> impl Iterator<Item = (&'static str, Target)> {
+    pico_sim::fuzz::TARGETS.into_iter().chain(pico_tests::fuzz::TARGETS)
+}
 
 fn fuzz() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../fuzz")
@@ -20,7 +24,7 @@ fn names(folder: &str) -> BTreeSet<String> {
 
 #[test]
 fn fuzz_targets_programs_and_corpora_match_one_to_one() {
-    let targets: BTreeSet<String> = TARGETS.iter().map(|(name, _)| (*name).to_owned()).collect();
+    let targets: BTreeSet<String> = targets().map(|(name, _)| name.to_owned()).collect();
     assert_eq!(names("fuzz_targets"), targets);
     assert_eq!(names("corpus"), targets);
     let manifest = fs::read_to_string(fuzz().join("Cargo.toml")).expect("fuzz has a manifest");
@@ -31,7 +35,7 @@ fn fuzz_targets_programs_and_corpora_match_one_to_one() {
 
 #[test]
 fn every_corpus_file_passes_its_fuzz_target() {
-    for (name, target) in TARGETS {
+    for (name, target) in targets() {
         let mut files = 0;
         for file in fs::read_dir(fuzz().join("corpus").join(name)).expect("a corpus") {
             let path = file.expect("a folder can be listed").path();
@@ -46,7 +50,7 @@ fn every_corpus_file_passes_its_fuzz_target() {
 
 #[test]
 fn every_fuzz_target_accepts_empty_input() {
-    for (_, target) in TARGETS {
+    for (_, target) in targets() {
         target(&[]);
     }
 }

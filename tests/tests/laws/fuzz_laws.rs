@@ -30,7 +30,7 @@ hold! {
     http1_server_upholds_the_state_machine_invariants: fuzz::http1_server,
     http2_client_upholds_the_state_machine_invariants: fuzz::http2_client,
     http2_server_upholds_the_state_machine_invariants: fuzz::http2_server,
-    a_masked_request_is_replayed_with_its_original_bytes: fuzz::inspector,
+    a_masked_request_is_replayed_with_its_original_bytes: pico_tests::fuzz::inspector,
     invite_is_found_and_redacted_before_any_text: fuzz::invite,
     record_replication_upholds_the_state_machine_invariants: fuzz::records,
     rpc_upholds_the_state_machine_invariants: fuzz::rpc,

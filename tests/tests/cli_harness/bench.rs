@@ -6,10 +6,6 @@
 //! response. The generator's output is therefore compared only between runs that split reads
 //! identically.
 
-use super::wires::wires_of_host;
-use super::{Event, Seen, Subject};
-use crate::choices::Choices;
-use crate::fuzz::http1_text;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -17,6 +13,10 @@ use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Outbox};
 use pico_shell::bench::{Load as Machine, Plan, Report, Share, Tally, Word};
+use pico_sim::choices::Choices;
+use pico_sim::fuzz::http1_text;
+use pico_sim::laws::{Event, Seen, Subject};
+use pico_sim::wires_of_host;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};

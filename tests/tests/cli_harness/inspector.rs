@@ -1,6 +1,5 @@
 //! Drives the request inspector's state machine without sockets.
 
-use crate::e2e::Head;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
@@ -8,6 +7,7 @@ use pico_core::internal::agent::Message;
 use pico_core::internal::capture::{Batch, Body, End, Progress, Start, Update};
 use pico_core::{Instant, Machine as _};
 use pico_shell::internal::inspector::{Options, Server};
+use pico_sim::e2e::Head;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::time::Duration;

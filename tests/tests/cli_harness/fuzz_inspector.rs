@@ -1,13 +1,13 @@
 //! Shows and replays arbitrary requests in the inspector, and sends arbitrary bytes to its port.
 
-use crate::choices::Choices;
 use crate::inspector::{Inspector, captured};
 use pico_core::head::valid_value;
 use pico_core::internal::agent::Message;
+use pico_sim::choices::Choices;
 use serde_json::json;
 
 /// Checks that nothing panics, and that replaying a masked request sends the original bytes.
-pub(super) fn run(data: &[u8]) {
+pub(crate) fn run(data: &[u8]) {
     let choices = &mut Choices::new(data);
     let (name, value) = *choices.pick(&FORMATS);
     let mut target = [b"/", &*text(choices, 3)].concat();
