@@ -42,7 +42,7 @@ impl Programs {
     pub(super) fn build(tree: &Tree, names: &BTreeSet<&str>, limits: Limits) -> io::Result<Self> {
         // Cargo builds `test-pico-sim` with any test program, and `names` can be empty.
         let output = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
-            .args(["test", "--no-run", "--package", "pico-tests", "--test", "simulator"])
+            .args(["test", "--no-run", "--package", "pico-tests", "--test", "machines"])
             .args(names.iter().flat_map(|name| ["--test", name]))
             .arg("--message-format=json-render-diagnostics")
             .current_dir(tree.sources())

@@ -33,8 +33,8 @@ pub enum Killers {
     Simulator(String),
 }
 
-/// Selects tests by name prefix: `PROGRAM::MODULE` for all tests of a file in `tests/tests/`, or
-/// `PROGRAM::MODULE::TEST` for some of them.
+/// Selects tests by name prefix: `DIRECTORY::MODULE` for all tests of a file in `tests/tests/`, or
+/// `DIRECTORY::MODULE::TEST` for some of them.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Deserialize)]
 #[serde(transparent)]
 pub struct Tests(pub String);
@@ -137,17 +137,21 @@ impl Tests {
     /// Returns whether the module that these tests refer to exists in the source tree at `root`.
     pub fn exist(&self, root: &Path) -> bool {
         let mut names = self.0.split("::");
-        let (program, module) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
-        let folder = root.join("tests/tests").join(program);
+        let (directory, module) = (names.next().unwrap_or(""), names.next().unwrap_or(""));
+        let folder = root.join("tests/tests").join(directory);
         folder.join(module).with_extension("rs").is_file()
             || folder.join(module).join("mod.rs").is_file()
     }
 
-    /// Returns the name of the test binary and the test name filter to pass to it.
+    /// Returns the name of the test program and the test name filter to pass to it.
     pub(super) fn parts(&self) -> (&str, String) {
-        let (program, inside) = self.0.split_once("::").unwrap_or((&self.0, ""));
-        let is_module = !inside.contains("::");
-        (program, if is_module { format!("{inside}::") } else { inside.to_owned() })
+        let (directory, inside) = self.0.split_once("::").unwrap_or((&self.0, ""));
+        let end = if inside.contains("::") { "" } else { "::" };
+        match directory {
+            "command" | "e2e" | "project" => (directory, format!("{inside}{end}")),
+            "driver" | "library" | "wire" => ("sockets", format!("{}{end}", self.0)),
+            _ => ("machines", format!("{}{end}", self.0)),
+        }
     }
 }
 

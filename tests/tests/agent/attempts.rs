@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, SERVER, with_tunnels};
+use crate::agent::kit::{Node, Rig, SERVER, with_tunnels};
 use pico_core::agent::Proxy;
 use pico_core::host::{Input, Wire};
 use pico_core::id::ConnId;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, OK, Rig, SERVICE, answered, data, settings};
+use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, data, settings};
 use bytes::BytesMut;
 use http::StatusCode;
 use pico_core::head::{Fields, ResponseHead};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, settings};
+use crate::agent::kit::{Node, Rig, settings};
 use pico_core::Limits;
 use pico_core::host::{Fault, Input};
 use pico_core::id::ConnId;

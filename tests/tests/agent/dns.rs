@@ -1,6 +1,6 @@
 //! How an agent follows changes in DNS, and survives DNS outages.
 
-use crate::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
+use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
 use pico_core::event::Event;
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::ConnId;

@@ -1,6 +1,6 @@
 //! Graceful shutdown of an agent.
 
-use crate::kit::{OK, Rig, SERVER, SERVICE, pooled, settings};
+use crate::agent::kit::{OK, Rig, SERVER, SERVICE, pooled, settings};
 use pico_core::Machine as _;
 use pico_core::note::Note;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Services that respond before they have read the request body.
 
-use crate::kit::{Node, OK, Rig, SERVICE, data, up};
+use crate::agent::kit::{Node, OK, Rig, SERVICE, data, up};
 use pico_core::Limits;
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{self, Node, Rig, SERVICE, settings, with_tunnels};
+use crate::agent::kit::{self, Node, Rig, SERVICE, settings, with_tunnels};
 use pico_core::host::Host as _;
 use pico_core::id::ConnId;
 use pico_core::note::Note;

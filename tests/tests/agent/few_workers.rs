@@ -1,7 +1,7 @@
 //! Connection pooling for services that dedicate one of a few workers to each connection, and for
 //! services that close connections unannounced.
 
-use crate::kit::{Node, Rig, SERVICE, answered, pooled, settings};
+use crate::agent::kit::{Node, Rig, SERVICE, answered, pooled, settings};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
 use pico_core::rpc::{Reset, Word};

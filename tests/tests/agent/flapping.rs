@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{self, Rig, SERVER, settings};
+use crate::agent::kit::{self, Rig, SERVER, settings};
 use pico_core::{Instant, rpc};
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
+use crate::agent::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
 use pico_core::agent::HostHeader;
 use pico_core::host::{Host as _, Input};
 use pico_core::internal::agent::Message;

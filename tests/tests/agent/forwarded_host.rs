@@ -1,6 +1,6 @@
 //! The origin that a service receives in `X-Forwarded-*` headers.
 
-use crate::kit::{Rig, SERVICE, settings};
+use crate::agent::kit::{Rig, SERVICE, settings};
 use pico_core::agent::HostHeader;
 use pico_core::internal::agent::ForwardedHost;
 use pico_core::rpc::Word;

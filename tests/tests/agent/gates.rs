@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, OK, Rig, SERVER, SERVICE, settings};
+use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, settings};
 use pico_core::event::Event;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Host as _, Input};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, OK, Rig, SERVICE, answered, settings};
+use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, settings};
 use pico_core::agent::{HostHeader, Protocol};
 use pico_core::event::{Event, HealthFailure};
 use pico_core::host::{Fault, Host as _, Input, Wire};

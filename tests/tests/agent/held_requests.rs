@@ -1,6 +1,6 @@
 //! Holding requests while a service accepts no connections (`service.retry-for`).
 
-use crate::kit::{Node, Rig, SERVICE, answered, data, settings};
+use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
 use pico_core::Reason;
 use pico_core::host::Input;
 use pico_core::id::StreamId;
@@ -55,7 +55,7 @@ fn requests_held_for_a_down_service_share_dials_and_are_delivered_once() {
     }
     for conn in others.into_iter().chain([first]) {
         assert!(rig.text(conn).ends_with("\r\n\r\nabcd"));
-        rig.receive(conn, crate::kit::OK);
+        rig.receive(conn, crate::agent::kit::OK);
     }
     node.pump(&mut rig);
     assert!(calls.iter().all(|call| node.heard(*call) == ["200", "hi."]));

@@ -1,7 +1,7 @@
 //! HTTP/2 connections to services: calls share a connection, and the failure of one call does not
 //! affect the others.
 
-use crate::kit::{Node, Rig, SERVICE, answered, settings, up};
+use crate::agent::kit::{Node, Rig, SERVICE, answered, settings, up};
 use bytes::BytesMut;
 use http::{Method, StatusCode};
 use pico_core::agent::Protocol;
@@ -399,7 +399,7 @@ fn http2_connection_to_an_address_removed_from_dns_gets_no_new_calls() {
         let mut rig = Rig::new(options);
         let mut node = rig.online();
         let first = call(&mut rig, &mut node);
-        crate::dns::resolve(&mut rig, SERVICE, &[1]);
+        crate::agent::dns::resolve(&mut rig, SERVICE, &[1]);
         let mut old = Service::accept(&mut rig, 10);
         if !busy {
             old.answer(&mut rig);
@@ -408,7 +408,7 @@ fn http2_connection_to_an_address_removed_from_dns_gets_no_new_calls() {
             rig.pass([&mut node], 1);
             old.pump(&mut rig);
         }
-        crate::dns::resolve(&mut rig, SERVICE, &[2]);
+        crate::agent::dns::resolve(&mut rig, SERVICE, &[2]);
         call(&mut rig, &mut node);
         assert_eq!(rig.dials[0].1.ip().to_string(), "10.0.0.2");
         if busy {

@@ -1,6 +1,6 @@
 //! Services in the agent's own process, which see the client's address as their peer.
 
-use crate::kit::{Node, Rig, answered, settings};
+use crate::agent::kit::{Node, Rig, answered, settings};
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::ConnId;
 use pico_core::internal::agent::InProcess;

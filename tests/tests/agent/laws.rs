@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, SERVER, data, settings};
+use crate::agent::kit::{Node, Rig, SERVER, data, settings};
 use pico_core::Machine as _;
 use pico_core::Reason;
 use pico_core::host::{Host as _, Input};

@@ -1,6 +1,6 @@
 //! Adding and removing listeners while an agent runs.
 
-use crate::kit::{Node, OK, Rig, SERVER, SERVICE, answered, settings};
+use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, answered, settings};
 use pico_core::agent::{Service, SettingsError};
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};

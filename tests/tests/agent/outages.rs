@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, SERVER, SERVICE, data, pooled, settings, up};
+use crate::agent::kit::{Node, Rig, SERVER, SERVICE, data, pooled, settings, up};
 use pico_core::host::{Host as _, Input, Notice};
 use pico_core::id::{ConnId, StreamId};
 use pico_core::note::Note;

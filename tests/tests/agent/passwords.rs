@@ -1,6 +1,6 @@
 //! Calls that wait for a password hash. The test plays the thread that computes the hashes.
 
-use crate::kit::{Node, Rig, SERVICE, answered, data, settings};
+use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
 use pico_core::Reason;
 use pico_core::host::Input;
 use pico_core::id::StreamId;

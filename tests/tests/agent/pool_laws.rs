@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, settings};
+use crate::agent::kit::{Node, Rig, settings};
 use pico_core::Instant;
 use pico_core::id::ConnId;
 use proptest::prelude::*;

@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Rig, settings};
+use crate::agent::kit::{Rig, settings};
 use pico_core::agent::Proxy;
 use pico_core::host::{Fault, Input, Wire};
 use pico_core::id::ConnId;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{self, Node, Rig, SERVER, settings};
+use crate::agent::kit::{self, Node, Rig, SERVER, settings};
 use pico_core::host::Input;
 use pico_core::note::{Note, Why};
 use pico_core::rpc;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Rig, SERVER, SERVICE, settings};
+use crate::agent::kit::{Rig, SERVER, SERVICE, settings};
 use pico_core::host::{Fault, Input};
 use pico_core::internal::agent::Token;
 use pico_core::note::{Note, Why};
@@ -486,7 +486,7 @@ fn jittered_backoff_gets_close_to_its_cap() {
 #[test]
 fn a_reset_after_an_unanswered_ping_is_reported_as_a_timeout() {
     for (seconds, fault) in [(1, Fault::Reset), (16, Fault::TimedOut)] {
-        let (mut rig, node) = crate::kit::up();
+        let (mut rig, node) = crate::agent::kit::up();
         rig.wait(Duration::from_secs(seconds));
         rig.lose(node.conn);
         let notes = rig.take_notes();

@@ -1,6 +1,6 @@
 //! The released `Agent`, `Settings` and `Letter`, which wrap the real state machine.
 
-use crate::kit::settings;
+use crate::agent::kit::settings;
 use pico_core::agent::{Agent, HostHeader, Letter, Listener, Protocol, Settings, Token};
 use pico_core::host::{Action, Input, Wire};
 use pico_core::internal::agent::{self, Message, Options};

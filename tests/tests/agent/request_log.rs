@@ -1,6 +1,6 @@
 //! The agent's request log.
 
-use crate::kit::{Node, Rig, SERVICE, answered, data, settings};
+use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
 use pico_core::id::{ConnId, StreamId};
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};

@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
+use crate::agent::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
 use pico_core::host::{Fault, Input};
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, SERVICE, answered, settings};
+use crate::agent::kit::{Node, Rig, SERVICE, answered, settings};
 use pico_core::agent::{HostHeader, Service};
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, PathPattern};

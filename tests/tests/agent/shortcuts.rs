@@ -1,7 +1,7 @@
 //! When an agent opens and closes a shortcut, which is an additional tunnel to the node where
 //! clients connect (`spec/shortcuts.md`).
 
-use crate::kit::{Node, Rig, SERVER, SERVICE, answered, settings, with_tunnels};
+use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings, with_tunnels};
 use pico_core::event::Event;
 use pico_core::host::Host as _;
 use pico_core::id::Boot;
@@ -56,7 +56,7 @@ fn a_shortcut_does_not_wait_for_a_refresh_of_the_servers_name() {
     let mut named = settings(&["a"]);
     named.server.host = "pico.example".into();
     let mut rig = Rig::new(named);
-    crate::dns::resolve(&mut rig, SERVER, &[1]);
+    crate::agent::dns::resolve(&mut rig, SERVER, &[1]);
     let mut holder = rig.reach(2);
     rig.pass([&mut holder], 60);
     holder.rpc(&mut rig, Input::Shortcut(FIRST, true));

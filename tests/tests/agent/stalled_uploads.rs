@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Node, Rig, SERVICE, data, settings};
+use crate::agent::kit::{Node, Rig, SERVICE, data, settings};
 use pico_core::agent::Protocol;
 use pico_core::host::Wire;
 use pico_core::http2::PREFACE;

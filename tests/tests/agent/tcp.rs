@@ -4,7 +4,7 @@
 
 mod resumption;
 
-use crate::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
+use crate::agent::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
 use pico_core::Reason;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};

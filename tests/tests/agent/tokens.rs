@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Rig, SERVER, settings};
+use crate::agent::kit::{Rig, SERVER, settings};
 use pico_core::Machine as _;
 use pico_core::Reason;
 use pico_core::host::Input;

@@ -1,9 +1,9 @@
 //! Tests of the driver's TCP connections over loopback.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use crate::kit::alarms::{Alarms, NEVER, PAST};
-use crate::kit::script::{End, Order, Saw, Script, halt, unlisten};
-use crate::kit::{PATIENCE, Seen, Way, client, drive, drive_at, movers, reset, script};
+use crate::driver::kit::alarms::{Alarms, NEVER, PAST};
+use crate::driver::kit::script::{End, Order, Saw, Script, halt, unlisten};
+use crate::driver::kit::{PATIENCE, Seen, Way, client, drive, drive_at, movers, reset, script};
 use pico_core::host::{Fault, Port};
 use pico_core::id::WorkerId;
 use pico_shell::Platform;

@@ -5,7 +5,9 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{ME, Node, TOP, addr, datagrams, dead, member, named, packet, sent, standing};
+use crate::gossip::kit::{
+    ME, Node, TOP, addr, datagrams, dead, member, named, packet, sent, standing,
+};
 use bytes::Bytes;
 use core::time::Duration;
 use pico_core::Machine as _;

@@ -5,7 +5,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{ME, Node, addr, dead, member, named, packet, sent, standing};
+use crate::gossip::kit::{ME, Node, addr, dead, member, named, packet, sent, standing};
 use core::time::Duration;
 use pico_core::Machine as _;
 use pico_core::gossip::directory::{Op, Replica};

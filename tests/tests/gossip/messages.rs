@@ -5,7 +5,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{ME, Node, among, dead, named, sent, standing};
+use crate::gossip::kit::{ME, Node, among, dead, named, sent, standing};
 use bytes::BytesMut;
 use core::time::Duration;
 use pico_core::Machine as _;

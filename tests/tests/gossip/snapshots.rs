@@ -6,7 +6,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{among, named, packet};
+use crate::gossip::kit::{among, named, packet};
 use pico_core::Machine as _;
 use pico_core::gossip::directory::{Op, Replica};
 use pico_core::gossip::wire::{self, Message};

@@ -1,6 +1,6 @@
 //! The client side of HTTP/1 connections, with one test per rule.
 
-use crate::kit::{Rig, data, fields, lawful, request};
+use crate::http1::kit::{Rig, data, fields, lawful, request};
 use pico_core::http1::client::{Action, Input, Machine};
 use pico_core::{Limits, Machine as _, Reason};
 

@@ -30,7 +30,7 @@
 //! In addition, h11 never keeps an HTTP/1.0 connection alive, although `Connection: keep-alive` may
 //! request that (RFC 9112, section 9.3).
 //!
-//! `PICO_EXCHANGES=100000 cargo test --workspace --test http1 differential -- --nocapture` runs
+//! `PICO_EXCHANGES=100000 cargo test --workspace --test machines differential -- --nocapture` runs
 //! 100,000 exchanges instead of the default number, and prints a summary of their outcomes.
 //! `PICO_EXCHANGES=17..18` runs only exchange 17.
 

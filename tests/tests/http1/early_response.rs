@@ -1,6 +1,6 @@
 //! Services that respond before they have read the request body.
 
-use crate::kit::{Rig, data, request};
+use crate::http1::kit::{Rig, data, request};
 use pico_core::http1::client::{Action, Input, Machine};
 use pico_core::{Limits, Reason};
 

@@ -1,7 +1,7 @@
 //! Requests that Pico rejects because two parsers could interpret them differently (request
 //! smuggling).
 
-use crate::kit::{Rig, lawful};
+use crate::http1::kit::{Rig, lawful};
 use pico_core::http1::server::{Action, Input};
 use pico_core::{Limits, Reason};
 

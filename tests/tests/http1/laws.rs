@@ -1,6 +1,6 @@
 //! Property tests of the HTTP/1 state machines, such as independence of how the input is split.
 
-use crate::kit::{self, Rig, data, fields, response};
+use crate::http1::kit::{self, Rig, data, fields, response};
 use bytes::BytesMut;
 use pico_core::host::{Event, Protocol};
 use pico_core::http1::rules::strip_hop_by_hop;

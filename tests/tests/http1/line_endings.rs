@@ -1,7 +1,7 @@
 //! The end of a head is found by the parser if the head arrives whole, and by a separate search if
 //! it arrives in pieces. Both must agree.
 
-use crate::kit::{Rig, lawful};
+use crate::http1::kit::{Rig, lawful};
 use pico_core::Limits;
 use pico_core::http1::{client, server};
 

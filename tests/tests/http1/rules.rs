@@ -1,6 +1,6 @@
 //! Which headers and trailers an intermediary forwards.
 
-use crate::kit::fields;
+use crate::http1::kit::fields;
 use http::StatusCode;
 use pico_core::http1::rules::{accepts_trailers, strip_hop_by_hop, strip_trailers, upgrades};
 

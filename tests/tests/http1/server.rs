@@ -1,6 +1,6 @@
 //! The server side of HTTP/1 connections, with one test per rule.
 
-use crate::kit::{Rig, data, fields, response};
+use crate::http1::kit::{Rig, data, fields, response};
 use pico_core::http1::client;
 use pico_core::http1::server::{Action, Input, Machine};
 use pico_core::{Limits, Machine as _, Reason};

@@ -1,7 +1,7 @@
 //! How HTTP/1 connections end on the server side: aborts, half-closes, resets, protocol upgrades
 //! and drains.
 
-use crate::kit::{Rig, data, lawful};
+use crate::http1::kit::{Rig, data, lawful};
 use pico_core::Reason;
 use pico_core::http1::server::{Action, Input, Machine};
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! A truncated HTTP/1 message never looks complete.
 
-use crate::kit::Rig;
+use crate::http1::kit::Rig;
 use pico_core::Reason;
 use pico_core::http1::{client, server};
 

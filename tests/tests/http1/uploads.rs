@@ -1,6 +1,6 @@
 //! How long the server side waits for a client whose upload it has rejected.
 
-use crate::kit::Rig;
+use crate::http1::kit::Rig;
 use pico_core::http1::server::{Action, Input, Machine};
 use pico_core::{Limits, Machine as _, Reason};
 use std::time::Duration;

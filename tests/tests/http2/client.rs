@@ -1,6 +1,6 @@
 //! Tests Pico's HTTP/2 client against a server from the `h2` crate.
 
-use crate::kit::{drive, fields, read, run, send};
+use crate::http2::kit::{drive, fields, read, run, send};
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Method, Response};
 use pico_core::head::{Fields, RequestHead};

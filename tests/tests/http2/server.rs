@@ -1,6 +1,6 @@
 //! Tests Pico's HTTP/2 server against clients from the `h2` crate.
 
-use crate::kit::{drive, fields, read, run, send};
+use crate::http2::kit::{drive, fields, read, run, send};
 use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use h2::ext::Protocol;

@@ -1,6 +1,6 @@
 //! The options of single endpoints, and how nodes list them.
 
-use crate::kit::{app, request, run, send, send_on, serve};
+use crate::library::kit::{app, request, run, send, send_on, serve};
 use pico::ErrorKind;
 use pico::testing::Cluster;
 use tokio::net::TcpStream;

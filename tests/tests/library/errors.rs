@@ -1,6 +1,6 @@
 //! The kind of each error.
 
-use crate::kit::{File, guarded, run, token};
+use crate::library::kit::{File, guarded, run, token};
 use pico::testing::Cluster;
 use pico::{Client, ErrorKind, Event, Server};
 use pico_sim::e2e::dead_address;

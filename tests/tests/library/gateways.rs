@@ -1,6 +1,6 @@
 //! Responses from a gateway or captive portal in front of the server.
 
-use crate::kit::{File, guarded, run, token};
+use crate::library::kit::{File, guarded, run, token};
 use pico::{ErrorKind, Event};
 use std::future::ready;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! Reconnection, draining and cleanup.
 
-use crate::kit::{app, request, run, send, serve};
+use crate::library::kit::{app, request, run, send, serve};
 use axum::{Router, routing::post};
 use pico::testing::Cluster;
 use pico::{ErrorKind, Event};

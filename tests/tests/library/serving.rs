@@ -1,6 +1,6 @@
 //! HTTP endpoints.
 
-use crate::kit::{app, read, request, run, send, send_on, serve};
+use crate::library::kit::{app, read, request, run, send, send_on, serve};
 use axum::{Router, extract::Request, routing::get};
 use http::StatusCode;
 use hyper_util::rt::{TokioExecutor, TokioIo};

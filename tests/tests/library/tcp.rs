@@ -1,6 +1,6 @@
 //! TCP endpoints, and connections to them.
 
-use crate::kit::run;
+use crate::library::kit::run;
 use pico::testing::Cluster;
 use pico_io::embed;
 use pico_io::embed::{ClientOptions, EndpointOptions, Protocol};

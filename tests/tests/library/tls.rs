@@ -1,6 +1,6 @@
 //! CAs, client certificates and TLS configurations from memory.
 
-use crate::kit::{File, run};
+use crate::library::kit::{File, run};
 use pico::rustls::crypto::aws_lc_rs::default_provider;
 use pico::rustls::{ClientConfig, RootCertStore};
 use pico::testing::Cluster;

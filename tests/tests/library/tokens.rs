@@ -1,6 +1,6 @@
 //! The renewal of tokens.
 
-use crate::kit::{File, guarded, run, token};
+use crate::library::kit::{File, guarded, run, token};
 use pico::{ErrorKind, Event};
 use std::future::ready;
 use std::sync::{Mutex, mpsc};

@@ -1,6 +1,6 @@
 //! Calls between the two ends of a tunnel.
 
-use crate::kit::{self, Pair, T0, actions, data, fields, get, millis, new, ok, reset, small};
+use crate::rpc::kit::{self, Pair, T0, actions, data, fields, get, millis, new, ok, reset, small};
 use pico_core::head::ResponseHead;
 use pico_core::id::StreamId;
 use pico_core::rpc::{Action, Input, Role, Word};

@@ -5,7 +5,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{Pair, T0, actions, deliver, get, messages, ok, small};
+use crate::rpc::kit::{Pair, T0, actions, deliver, get, messages, ok, small};
 use bytes::Bytes;
 use pico_core::Machine as _;
 use pico_core::id::StreamId;

@@ -5,7 +5,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{
+use crate::rpc::kit::{
     Pair, T0, Tunnel, actions, data, fields, get, messages, millis, new, ok, reset, small,
 };
 use bytes::{Bytes, BytesMut};

@@ -5,7 +5,7 @@
     reason = "what a test does not look at is not its matter"
 )]
 
-use crate::kit::{Pair, actions, data, deliver, get, messages, millis, ok, reset, small};
+use crate::rpc::kit::{Pair, actions, data, deliver, get, messages, millis, ok, reset, small};
 use pico_core::rpc::{Action, Input, Role, Word};
 use pico_core::{Limits, Machine as _, Reason};
 

@@ -5,7 +5,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{T0, Tunnel, actions, get, messages, new};
+use crate::rpc::kit::{T0, Tunnel, actions, get, messages, new};
 use bytes::BytesMut;
 use pico_core::id::StreamId;
 use pico_core::rpc::{Action, Input, Role};

@@ -6,7 +6,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{Tunnel, messages, millis, new, small};
+use crate::rpc::kit::{Tunnel, messages, millis, new, small};
 use bytes::BytesMut;
 use http::{Method, StatusCode};
 use pico_core::auth::Token;

@@ -1,6 +1,6 @@
 //! When and by how much the flow-control window of a stream grows.
 
-use crate::kit::{self, Pair, T0, actions, data, get, millis, new, ok, small};
+use crate::rpc::kit::{self, Pair, T0, actions, data, get, millis, new, ok, small};
 use bytes::Bytes;
 use pico_core::id::StreamId;
 use pico_core::rpc::{Action, Input, Role, Word};

@@ -1,6 +1,6 @@
 //! HTTP challenges on a node's ports (`spec/acme-node.md`).
 
-use crate::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig};
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::CertificateUpdate;
 use pico_core::internal::challenges::HttpChallenges;

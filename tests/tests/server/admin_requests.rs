@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{At, Rig};
+use crate::server::kit::{At, Rig};
 use pico_core::auth::Grant;
 use pico_core::host::{Address, Input, Port};
 use pico_core::id::WorkerId;
@@ -17,7 +17,8 @@ const BODY_MAX: usize = 1 << 20;
 
 /// Returns a node whose control plane receives nothing, so that the test can inspect its messages.
 fn rig(tokens: &[Port]) -> Rig {
-    let settings = Settings { tokens: tokens.into(), ..crate::cluster_queries::settings(0) };
+    let settings =
+        Settings { tokens: tokens.into(), ..crate::server::cluster_queries::settings(0) };
     let mut rig = Rig::with(1, settings);
     rig.input(0, Input::Wall(Wall::from_unix(1_000)));
     rig.deaf.insert(1);
@@ -125,7 +126,7 @@ fn a_body_beyond_the_limit_is_refused() {
     assert_eq!(bodies(&mut rig).iter().map(Vec::len).collect::<Vec<_>>(), [BODY_MAX]);
     assert_eq!(rig.text(fits), "");
     for at in [declared, chunked] {
-        let (status, body) = crate::cluster_queries::response(&mut rig, at);
+        let (status, body) = crate::server::cluster_queries::response(&mut rig, at);
         assert_eq!((status, body["code"].as_str()), (413, Some("body_too_large")));
     }
 }

@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::settings;
-use crate::kit::words::{GET, body, fields};
-use crate::kit::{Agent, At, Cluster, Rig, Uploader, data};
-use crate::management_kit::{managed, node, ok};
-use crate::tcp::{accept, direct};
+use crate::server::cluster_queries::settings;
+use crate::server::kit::words::{GET, body, fields};
+use crate::server::kit::{Agent, At, Cluster, Rig, Uploader, data};
+use crate::server::management_kit::{managed, node, ok};
+use crate::server::tcp::{accept, direct};
 use pico_core::host::Port;
 use pico_core::rpc::{Reset, Word};
 use pico_core::server::Settings;

@@ -1,6 +1,6 @@
 //! When a tunnel reaches its limit of concurrent calls, further calls wait in a queue.
 
-use crate::kit::{Agent, At, Rig};
+use crate::server::kit::{Agent, At, Rig};
 use pico_core::Limits;
 use pico_core::rpc;
 use pico_core::server::Settings;

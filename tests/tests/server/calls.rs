@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, At, Rig, data};
+use crate::server::kit::{Agent, At, Rig, data};
 use pico_core::host::BATCH;
 use pico_core::host::{Input, Port};
 use pico_core::http2::PREFACE;

@@ -1,7 +1,7 @@
 //! Upgrade requests that have a chunked body.
 
-use crate::kit::words::body;
-use crate::kit::{Agent, Rig};
+use crate::server::kit::words::body;
+use crate::server::kit::{Agent, Rig};
 use pico_core::Limits;
 use pico_core::rpc::Word;
 

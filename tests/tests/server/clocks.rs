@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::Agent;
-use crate::mesh::Mesh;
+use crate::server::kit::Agent;
+use crate::server::mesh::Mesh;
 use pico_core::event::Event;
 use pico_core::host::Host as _;
 use pico_core::internal::history::{Options, WebhookOptions};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, At, Rig, gossip_settings};
+use crate::server::kit::{Agent, At, Rig, gossip_settings};
 use pico_core::gossip;
 use pico_core::host::{Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId};

@@ -2,11 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::{response, settings};
-use crate::history_kit::story;
-use crate::kit::{Agent, At, Rig};
-use crate::management_kit::{UNIX, backup, exchange, managed, ok, restore, send, set_clock};
-use crate::mesh::Mesh;
+use crate::server::cluster_queries::{response, settings};
+use crate::server::history_kit::story;
+use crate::server::kit::{Agent, At, Rig};
+use crate::server::management_kit::{
+    UNIX, backup, exchange, managed, ok, restore, send, set_clock,
+};
+use crate::server::mesh::Mesh;
 use pico_core::auth::{EndpointPattern, Grant, RevokedName};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Port};

@@ -1,10 +1,10 @@
 //! Claims, DNS checks and the status of managed domains (`spec/domains.md`). The tests play DNS.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::{response, settings};
-use crate::kit::Rig;
-use crate::management_kit::{UNIX, call, exchange, managed, ok, send, set_clock};
-use crate::snapshot::{Site, rules};
+use crate::server::cluster_queries::{response, settings};
+use crate::server::kit::Rig;
+use crate::server::management_kit::{UNIX, call, exchange, managed, ok, send, set_clock};
+use crate::server::snapshot::{Site, rules};
 use pico_core::auth::Grant;
 use pico_core::host::{Address, Port};
 use pico_core::internal::admin::Caller;

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig};
 use pico_core::host::Port;
 use pico_core::http2::PREFACE;
 use pico_core::note::Note;

@@ -1,7 +1,7 @@
 //! Services that end calls early must not attract traffic, and are ejected only for clear faults.
 
-use crate::kit::words::{GET, fields};
-use crate::kit::{Cluster, data};
+use crate::server::kit::words::{GET, fields};
+use crate::server::kit::{Cluster, data};
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::ResponseHead;

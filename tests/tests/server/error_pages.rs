@@ -2,9 +2,9 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::http2::{frame, request};
-use crate::kit::words::fields;
-use crate::kit::{Agent, At, Cluster, Rig, data};
+use crate::server::http2::{frame, request};
+use crate::server::kit::words::fields;
+use crate::server::kit::{Agent, At, Cluster, Rig, data};
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::ResponseHead;

@@ -1,6 +1,6 @@
 //! A worker at its connection limit: which connections it evicts, and which it always admits.
 
-use crate::kit::{Agent, At, Rig, data};
+use crate::server::kit::{Agent, At, Rig, data};
 use pico_core::host::Port;
 use pico_core::rpc::Word;
 use pico_core::server::Settings;

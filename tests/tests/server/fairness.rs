@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::words::{GET, POST, body, credit, status};
-use crate::kit::{Agent, Cluster, Rig, boot, data};
+use crate::server::kit::words::{GET, POST, body, credit, status};
+use crate::server::kit::{Agent, Cluster, Rig, boot, data};
 use pico_core::Limits;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::Port;

@@ -6,7 +6,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::{Agent, At, Rig};
+use crate::server::kit::{Agent, At, Rig};
 use bytes::BytesMut;
 use pico_core::gossip::wire::{self, Envelope, Message};
 use pico_core::gossip::{Member, NodeId, State};

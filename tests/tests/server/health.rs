@@ -1,7 +1,7 @@
 //! Routing around paused and unhealthy agents and failing services.
 
-use crate::kit::words::GET;
-use crate::kit::{Agent, Cluster, Rig};
+use crate::server::kit::words::GET;
+use crate::server::kit::{Agent, Cluster, Rig};
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::{Fields, ResponseHead};

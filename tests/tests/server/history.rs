@@ -1,7 +1,7 @@
 //! The rules of the history (`spec/history.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::history_kit::{Net, START_MS, agent, column, id, story};
+use crate::server::history_kit::{Net, START_MS, agent, column, id, story};
 use data_encoding::HEXLOWER;
 use pico_core::Instant;
 use pico_core::event::{AgentState, Event};

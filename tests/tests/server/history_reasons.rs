@@ -1,8 +1,8 @@
 //! The reasons that a node's workers report to its history.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::history_kit::story;
-use crate::kit::{Agent, Rig};
+use crate::server::history_kit::story;
+use crate::server::kit::{Agent, Rig};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;

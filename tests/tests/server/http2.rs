@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, At, Rig};
+use crate::server::kit::{Agent, At, Rig};
 use pico_core::event::Event;
 use pico_core::head::RequestHead;
 use pico_core::host::{Host as _, Port};

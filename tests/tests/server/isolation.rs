@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::mesh::{Mesh, address};
+use crate::server::mesh::{Mesh, address};
 use pico_core::Machine as _;
 use pico_core::host::{Fault, Input};
 use pico_core::note::Missing;

@@ -7,7 +7,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::kit::gossip_settings;
+use crate::server::kit::gossip_settings;
 use bytes::BytesMut;
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{Member, NodeId, Pace, State};

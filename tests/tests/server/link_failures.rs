@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::words::{GET, POST, body, called, fields, status};
-use crate::kit::{Cluster, boot, data};
+use crate::server::kit::words::{GET, POST, body, called, fields, status};
+use crate::server::kit::{Cluster, boot, data};
 use pico_core::Limits;
 use pico_core::host::{Fault, Port};
 use pico_core::note::{Note, Why};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, At, Cluster, Rig, boot};
+use crate::server::kit::{Agent, At, Cluster, Rig, boot};
 use http::Method;
 use pico_core::Limits;
 use pico_core::head::{Fields, RequestHead};

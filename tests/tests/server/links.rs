@@ -3,8 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::words::{GET, POST, body, called, credit, fields, status, xs};
-use crate::kit::{Agent, Cluster, Rig, boot, data};
+use crate::server::kit::words::{GET, POST, body, called, credit, fields, status, xs};
+use crate::server::kit::{Agent, Cluster, Rig, boot, data};
 use http::StatusCode;
 use pico_core::head::ResponseHead;
 use pico_core::routing::PeerHealth;

@@ -1,10 +1,10 @@
 //! How a node enforces managed rules and domains (`spec/management.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::domains::public_node;
-use crate::kit::{Agent, At, Rig};
-use crate::management_kit::{node, ok};
-use crate::snapshot::rules;
+use crate::server::domains::public_node;
+use crate::server::kit::{Agent, At, Rig};
+use crate::server::management_kit::{node, ok};
+use crate::server::snapshot::rules;
 use pico_core::host::{Address, ConnectionInfo, Input, Port};
 use pico_core::internal::passthrough;
 use pico_core::internal::server::{Message, ToNode, ToWorker};

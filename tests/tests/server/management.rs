@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::response;
-use crate::kit::Rig;
-use crate::management_kit::{
+use crate::server::cluster_queries::response;
+use crate::server::kit::Rig;
+use crate::server::management_kit::{
     UNIX, backup, call, exchange, managed, node, ok, restore, send, set_clock,
 };
-use crate::mesh::Mesh;
+use crate::server::mesh::Mesh;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::records::Kind;

@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::{response, settings};
-use crate::kit::{At, Rig};
+use crate::server::cluster_queries::{response, settings};
+use crate::server::kit::{At, Rig};
 use pico_core::auth::Grant;
 use pico_core::host::{Input, Port};
 use pico_core::server::Settings;

@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::{response, settings};
-use crate::kit::{At, Rig, gossip_settings};
+use crate::server::cluster_queries::{response, settings};
+use crate::server::kit::{At, Rig, gossip_settings};
 use bytes::BytesMut;
 use pico_core::auth::Grant;
 use pico_core::gossip::wire::{Envelope, Message};

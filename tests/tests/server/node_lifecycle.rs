@@ -1,6 +1,6 @@
 //! The life cycle of a node's control plane, from its first DNS lookup to its shutdown.
 
-use crate::kit::gossip_settings;
+use crate::server::kit::gossip_settings;
 use core::time::Duration;
 use pico_core::host::{Action, Input};
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};

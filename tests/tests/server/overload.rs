@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, At, Rig};
+use crate::server::kit::{Agent, At, Rig};
 use pico_core::Instant;
 use pico_core::host::{Host as _, Input, Notice, Port};
 use pico_core::server::Settings;

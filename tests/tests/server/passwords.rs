@@ -1,6 +1,6 @@
 //! Requests that wait for a password hash. The test plays the thread that computes the hashes.
 
-use crate::kit::{Agent, At, Rig};
+use crate::server::kit::{Agent, At, Rig};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{EndpointRule, EndpointRules};
 use pico_core::host::{Action, Address, Host as _, Input, Port};

@@ -1,8 +1,8 @@
 //! Which agents of an endpoint get requests if only some have a password (`spec/precedence.md`).
 
-use crate::kit::words::GET;
-use crate::kit::{Agent, Cluster, Rig};
-use crate::mesh::Mesh;
+use crate::server::kit::words::GET;
+use crate::server::kit::{Agent, Cluster, Rig};
+use crate::server::mesh::Mesh;
 use pico_core::host::Port;
 
 fn online(rig: &mut Rig, worker: usize, protection: &str) -> Agent {

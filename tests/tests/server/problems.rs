@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::{Net, get, http, response, send, settings};
-use crate::history_kit::{agent, id};
-use crate::isolation::joining;
-use crate::kit::{Agent, Rig, data};
-use crate::mesh::Mesh;
+use crate::server::cluster_queries::{Net, get, http, response, send, settings};
+use crate::server::history_kit::{agent, id};
+use crate::server::isolation::joining;
+use crate::server::kit::{Agent, Rig, data};
+use crate::server::mesh::Mesh;
 use pico_core::host::{Address, Fault, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};

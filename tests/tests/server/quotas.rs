@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, At, Rig};
+use crate::server::kit::{Agent, At, Rig};
 use pico_core::host::Port;
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};

@@ -1,8 +1,8 @@
 //! A few bytes that arrive on a tunnel and have to be queued must not keep the whole read buffer
 //! allocated.
 
-use crate::kit::words::{GET, fields};
-use crate::kit::{Agent, Rig, boot, data};
+use crate::server::kit::words::{GET, fields};
+use crate::server::kit::{Agent, Rig, boot, data};
 use bytes::BytesMut;
 use http::Method;
 use pico_core::head::RequestHead;

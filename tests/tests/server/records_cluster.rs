@@ -6,7 +6,7 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::revocations::{removal, request};
+use crate::server::revocations::{removal, request};
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::gossip;
@@ -52,7 +52,7 @@ fn addr(node: u16) -> SocketAddr {
 }
 
 fn gossip_settings(node: u16) -> gossip::Settings {
-    crate::kit::gossip_settings(&format!("n{node}"), Boot(node.into()), addr(node))
+    crate::server::kit::gossip_settings(&format!("n{node}"), Boot(node.into()), addr(node))
 }
 
 fn revocation(name: &str) -> Revocation {
@@ -305,8 +305,12 @@ fn revocation_beyond_the_capacity_of_an_older_node_is_not_confirmed() {
 
 #[test]
 fn node_without_the_objects_stays_pending_after_its_join_times_out() {
-    let mut source = crate::management_kit::node(0);
-    crate::management_kit::ok(&mut source, "PUT /rules/db", r#"{"networks": "10.0.0.0/8"}"#);
+    let mut source = crate::server::management_kit::node(0);
+    crate::server::management_kit::ok(
+        &mut source,
+        "PUT /rules/db",
+        r#"{"networks": "10.0.0.0/8"}"#,
+    );
     let mut net = Net { management: true, block_records: true, ..Net::default() };
     net.start(1, None);
     net.pass(SECOND);

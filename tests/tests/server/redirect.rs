@@ -1,7 +1,7 @@
 //! The port that redirects clients to `https://`: the table in `spec/tls.md`, and draining.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use crate::kit::Rig;
+use crate::server::kit::Rig;
 use pico_core::host::Port;
 use pico_core::server::Settings;
 use pico_sim::table;

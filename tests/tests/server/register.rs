@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig};
 use bytes::BytesMut;
 use pico_core::Machine as _;
 use pico_core::host::{Input, Port};

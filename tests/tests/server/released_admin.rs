@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::settings;
+use crate::server::cluster_queries::settings;
 use pico_core::auth::Grant;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};

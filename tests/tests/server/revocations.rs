@@ -1,7 +1,7 @@
 //! The revocation list of a node, and the admin requests that change it.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{At, Rig};
+use crate::server::kit::{At, Rig};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use pico_core::event::Event;
 use pico_core::host::{Action, Address, Host as _, Input, Port};

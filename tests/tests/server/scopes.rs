@@ -2,11 +2,11 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::{self, Net, http, response, settings};
-use crate::history_kit::id;
-use crate::http2::{frame, headers};
-use crate::kit::{Agent, At, Rig, data};
-use crate::management_kit::{backup, managed, ok};
+use crate::server::cluster_queries::{self, Net, http, response, settings};
+use crate::server::history_kit::id;
+use crate::server::http2::{frame, headers};
+use crate::server::kit::{Agent, At, Rig, data};
+use crate::server::management_kit::{backup, managed, ok};
 use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::admin::make_read_only;

@@ -3,8 +3,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::words::fields;
-use crate::kit::{Agent, Rig};
+use crate::server::kit::words::fields;
+use crate::server::kit::{Agent, Rig};
 use http::Method;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, Rig};
+use crate::server::kit::{Agent, Rig};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{Message, ToWorker};

@@ -4,8 +4,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::words::{GET, POST, called, status};
-use crate::kit::{Agent, At, Cluster, Rig, boot, data};
+use crate::server::kit::words::{GET, POST, called, status};
+use crate::server::kit::{Agent, At, Cluster, Rig, boot, data};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::WorkerId;

@@ -1,8 +1,8 @@
 //! When an endpoint gets a new tunnel, its older tunnels may be dead. They receive no calls until
 //! they have answered a ping.
 
-use crate::kit::words::{POST, status};
-use crate::kit::{Agent, Cluster, Rig};
+use crate::server::kit::words::{POST, status};
+use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::host::{Host as _, Port};
 use pico_core::id::Boot;
 use pico_core::server::Settings;

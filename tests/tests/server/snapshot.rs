@@ -1,8 +1,8 @@
 //! How the control plane publishes its configuration, and what the ACME client makes of it.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::Rig;
-use crate::revocations::{response, send, settings};
+use crate::server::kit::Rig;
+use crate::server::revocations::{response, send, settings};
 use pico_core::endpoints::EndpointRules;
 use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{self, Input, Manager, Method};

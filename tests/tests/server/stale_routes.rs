@@ -1,7 +1,7 @@
 //! Requests with a body, when some routes lead to nodes that no longer serve the endpoint.
 
-use crate::kit::words::{GET, POST, status};
-use crate::kit::{Agent, Cluster, Rig};
+use crate::server::kit::words::{GET, POST, status};
+use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::Reason;
 use pico_core::host::Input;
 use pico_core::internal::server::{Message, ToNode, ToWorker};

@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::kit::{Agent, Rig, data};
+use crate::server::kit::{Agent, Rig, data};
 use pico_core::host::Port;
 use pico_core::id::Boot;
 use pico_core::note::Note;

@@ -4,8 +4,8 @@
 
 mod resumption;
 
-use crate::kit::words::{GET, body, credit, fields};
-use crate::kit::{Agent, At, Cluster, Rig, boot, data};
+use crate::server::kit::words::{GET, body, credit, fields};
+use crate::server::kit::{Agent, At, Cluster, Rig, boot, data};
 use http::{Method, StatusCode};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
@@ -358,7 +358,7 @@ fn a_connection_fails_over_to_another_node_until_it_is_established() {
         c.online(node, 0, "a/tcp")
     });
     let client = c.ask(0, 0, &format!("{CONNECT}early"));
-    let (first, _) = crate::kit::words::called(&mut c, agents);
+    let (first, _) = crate::server::kit::words::called(&mut c, agents);
     let (node, lost) = (c.agents[first].0, c.agents[first].1.at);
     c.nodes[node].lose(lost);
     c.settle();

@@ -1,6 +1,6 @@
 //! What happens to a call in flight when its token expires or is revoked.
 
-use crate::kit::{Agent, Rig, data};
+use crate::server::kit::{Agent, Rig, data};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;

@@ -1,8 +1,8 @@
 //! Request bodies on every route and in both HTTP versions: failover, and bodies that outlive their
 //! response.
 
-use crate::kit::words::{GET, body};
-use crate::kit::{Agent, Cluster, Uploader, data};
+use crate::server::kit::words::{GET, body};
+use crate::server::kit::{Agent, Cluster, Uploader, data};
 use pico_core::Reason;
 use pico_core::id::StreamId;
 use pico_core::rpc::{Reset, Word};

@@ -2,14 +2,14 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::cluster_queries::settings;
-use crate::kit::words::POST;
-use crate::kit::{Agent, Rig, data};
-use crate::management_kit::{
+use crate::server::cluster_queries::settings;
+use crate::server::kit::words::POST;
+use crate::server::kit::{Agent, Rig, data};
+use crate::server::management_kit::{
     UNIX, backup, call, exchange, managed, node, ok, restore, send, set_clock,
 };
-use crate::mesh::address;
-use crate::tcp::{accept, direct};
+use crate::server::mesh::address;
+use crate::server::tcp::{accept, direct};
 use pico_core::Machine as _;
 use pico_core::gossip::{Key, Ring};
 use pico_core::host::{Address, Host as _, Input, Port};

@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::http2::{frame, request};
-use crate::kit::Rig;
+use crate::server::http2::{frame, request};
+use crate::server::kit::Rig;
 use http::Method;
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, RevokedName};

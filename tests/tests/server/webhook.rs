@@ -1,7 +1,7 @@
 //! The rules of the webhook (`spec/webhook.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::history_kit::{Net, START_MS, agent, boot, id};
+use crate::server::history_kit::{Net, START_MS, agent, boot, id};
 use pico_core::Wall;
 use pico_core::auth::EndpointPattern;
 use pico_core::event::Event;

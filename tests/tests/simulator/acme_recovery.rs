@@ -1,6 +1,6 @@
 //! How the ACME managers cope with slow and failing names, the CA's errors and full disks.
 
-use crate::acme::{NAME, cluster, status, with_certificate};
+use crate::simulator::acme::{NAME, cluster, status, with_certificate};
 use pico_core::internal::acme::{Method, RenewalState};
 use pico_sim::acme::{Cluster, DAY, HOUR, MINUTE, Policy, Quirk};
 

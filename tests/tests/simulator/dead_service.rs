@@ -34,8 +34,8 @@ fn agent_holds_requests_while_the_only_service_restarts() {
         let mut case =
             pico_sim::scenario::find("restarting-service".as_ref()).expect("the scenario exists");
         case.shape.retry_for = retry_for;
-        let run = crate::kit::play(case);
-        let records = crate::kit::records(&run).into_iter();
+        let run = crate::simulator::kit::play(case);
+        let records = crate::simulator::kit::records(&run).into_iter();
         let refused = |outcome: &Outcome| matches!(outcome, Outcome::Error { code, .. } if code == "service_unreachable");
         records.filter(|record| refused(&record.outcome)).count()
     };

@@ -1,6 +1,6 @@
 //! Simulations with the production driver's scheduler, and with saturated workers.
 
-use crate::kit::{complete, play, records};
+use crate::simulator::kit::{complete, play, records};
 use pico_sim::case::{Case, Span, Swarm};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;

@@ -1,6 +1,6 @@
 //! Outlier detection and health checks in a cluster.
 
-use crate::kit::{complete, records};
+use crate::simulator::kit::{complete, records};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::event::Event;

@@ -1,6 +1,6 @@
 //! Simulator tests of TLS, using the production code with mock cryptography.
 
-use crate::kit::{complete, play, records};
+use crate::simulator::kit::{complete, play, records};
 use pico_core::host::Port;
 use pico_core::note::{Note, TlsError};
 use pico_sim::case::{Case, Fault, Load, Role, Shape, Span, Way};

@@ -1,6 +1,6 @@
 //! Simulator tests of token authentication, using the production code with simulated time.
 
-use crate::kit::{complete, play, records};
+use crate::simulator::kit::{complete, play, records};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::note::Note;

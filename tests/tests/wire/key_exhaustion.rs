@@ -3,7 +3,7 @@
 //! limit.
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
-use crate::kit::Authority;
+use crate::wire::kit::Authority;
 use pico_core::agent::{self, Agent, HostHeader, Listener};
 use pico_core::host::{self, Address, Host, Port};
 use pico_core::id::WorkerId;

@@ -2,7 +2,7 @@
 //! bytes at a time (`spec/proxies.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use crate::kit::Authority;
+use crate::wire::kit::Authority;
 use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;
 use pico_shell::tls::Profile;

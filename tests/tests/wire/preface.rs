@@ -2,7 +2,7 @@
 //! SNI routing.
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use crate::kit::Authority;
+use crate::wire::kit::Authority;
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, Side};

@@ -1,8 +1,8 @@
 //! Tests both ends of the TLS transport (`spec/tls.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use crate::key_exhaustion::provider;
-use crate::kit::{Authority, Pair};
+use crate::wire::key_exhaustion::provider;
+use crate::wire::kit::{Authority, Pair};
 use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;
 use pico_core::host::Port;

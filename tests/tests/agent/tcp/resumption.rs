@@ -1,7 +1,7 @@
 //! How an agent holds and resumes connections (`spec/resumption.md`).
 
 use super::{FIELDS, online, options};
-use crate::kit::{Node, Rig, SERVICE, data};
+use crate::agent::kit::{Node, Rig, SERVICE, data};
 use pico_core::Reason;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};

@@ -5,14 +5,13 @@
 
 mod abandoned;
 mod aborts;
-#[path = "../../agent/kit.rs"]
-mod agent;
 mod expect;
 mod headers;
 mod requests;
 mod responses;
-#[path = "../../server/kit/mod.rs"]
-mod server;
 mod shared_connections;
 mod table;
 mod way;
+
+use crate::agent::kit as agent;
+use crate::server::kit as server;

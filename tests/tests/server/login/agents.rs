@@ -1,8 +1,8 @@
 //! Logins that an agent asks for.
 
 use super::kit::{Call, DEV, NAVIGATE, Response, World, ann, user};
-use crate::kit::data;
-use crate::kit::words::fields;
+use crate::server::kit::data;
+use crate::server::kit::words::fields;
 use http::StatusCode;
 use pico_core::head::ResponseHead;
 use pico_core::host::Port;

@@ -1,6 +1,6 @@
 //! A browser and a provider for two nodes with login.
 
-use crate::kit::{Agent, At, Cluster, Rig, boot};
+use crate::server::kit::{Agent, At, Cluster, Rig, boot};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::Wall;
 use pico_core::auth::EndpointPattern;

@@ -4,9 +4,9 @@ use super::kit::{
     APP, BINDING, CUSTOM, DEV, ISSUER, NAVIGATE, SECRET, SESSION, START, WIKI, World,
 };
 use super::kit::{ann, require_tokens, rules, settings_with, user};
-use crate::http2::{frame, headers};
-use crate::kit::Agent;
-use crate::management_kit::{self, ok};
+use crate::server::http2::{frame, headers};
+use crate::server::kit::Agent;
+use crate::server::management_kit::{self, ok};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, Users};
 use pico_core::host::{ConnectionInfo, Port};

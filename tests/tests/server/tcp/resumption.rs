@@ -1,7 +1,7 @@
 //! How nodes route and observe resumable connections (`spec/resumption.md`).
 
 use super::{CONNECT, WEBSOCKET, refusal, switched, with_header};
-use crate::kit::{Agent, At, Cluster, Rig, data};
+use crate::server::kit::{Agent, At, Cluster, Rig, data};
 use pico_core::Reason;
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::host::{Address, Port};

@@ -1,9 +1,15 @@
 //! Harnesses and fuzz targets for the state machines of the command line. They are not part of
 //! `pico-sim`, so that a change to the command line does not rebuild the simulator.
 
-pub mod bench;
-mod fuzz_inspector;
-pub mod inspector;
+// proptest finds the saved seeds in `tests/proptest-regressions` by the location of this file.
+
+mod cli_harness {
+    pub mod bench;
+    pub(crate) mod fuzz_inspector;
+    pub mod inspector;
+}
+
+pub use cli_harness::{bench, inspector};
 
 /// The fuzz targets that [`pico_sim::fuzz`] lacks.
 pub mod fuzz {
@@ -19,12 +25,12 @@ pub mod fuzz {
 
     /// Fuzzes the request inspector: its decoders, its masking and its API.
     pub fn inspector(data: &[u8]) {
-        crate::fuzz_inspector::run(data);
+        crate::cli_harness::fuzz_inspector::run(data);
     }
 }
 
 /// Runs the examples in the embedding guides as doctests.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/embed.md")]
-#[doc = include_str!("../../../docs/crates.md")]
+#[doc = include_str!("../../docs/embed.md")]
+#[doc = include_str!("../../docs/crates.md")]
 mod embed {}

@@ -19,7 +19,7 @@ mod held_requests;
 mod http2_services;
 mod in_process;
 mod inspector;
-mod kit;
+pub(crate) mod kit;
 mod laws;
 mod listeners;
 mod outages;

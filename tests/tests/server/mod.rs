@@ -25,7 +25,7 @@ mod history_reasons;
 mod http2;
 mod isolation;
 mod join;
-mod kit;
+pub(crate) mod kit;
 mod link_dialing;
 mod link_failures;
 mod link_handshake;
