@@ -36,3 +36,10 @@ pub mod table;
 pub mod tls;
 
 mod runtimes;
+
+/// Returns the root of the source tree that this crate was built from.
+pub fn root() -> std::path::PathBuf {
+    // The unit tests are built in another package, one directory deeper.
+    let mut directories = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).ancestors();
+    directories.find(|it| it.join("spec").is_dir()).expect("the source tree exists").into()
+}

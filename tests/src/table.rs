@@ -1,14 +1,13 @@
 //! Reads the tables and test vectors in `spec/`, so that tests can compare them with the code.
 
 use std::fs;
-use std::path::PathBuf;
 
 /// Returns the text of a page in `spec/`.
 ///
 /// # Panics
 /// Panics if the page cannot be read.
 pub fn page(name: &str) -> String {
-    let path = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../spec").join(name);
+    let path = crate::root().join("spec").join(name);
     fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 

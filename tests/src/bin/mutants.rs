@@ -45,7 +45,7 @@ fn main() -> ExitCode {
 }
 
 fn run(cli: &Cli) -> Result<ExitCode, Box<dyn Error>> {
-    let root = mutants::root();
+    let root = pico_sim::root();
     let all = mutants::load(&root)?;
     let chosen = chosen(all.clone(), cli)?;
     let flaws = mutants::flaws(&all, &root);

@@ -135,7 +135,7 @@ mod tests {
         });
         let panic: Panic = receiver.recv().expect("the panic callback is called");
         assert_eq!(panic.message, "two lines");
-        assert!(panic.location.starts_with("tests/src/command/crash.rs:"), "{panic:?}");
+        assert!(panic.location.contains("src/command/crash.rs:"), "{panic:?}");
     }
 
     #[test]

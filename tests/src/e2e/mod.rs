@@ -284,8 +284,8 @@ fn assert_not_promised(what: &str) {
 /// necessary. Returns `None` if Python is not installed.
 pub fn python_with(package: &str) -> Option<PathBuf> {
     Command::new("python3").arg("--version").output().ok()?;
-    let script = concat!(env!("CARGO_MANIFEST_DIR"), "/../.ci/python");
-    let made = Command::new("bash").args([script, package]).output().expect("bash starts");
+    let script = crate::root().join(".ci/python");
+    let made = Command::new("bash").arg(script).arg(package).output().expect("bash starts");
     let error = String::from_utf8_lossy(&made.stderr);
     assert!(made.status.success(), "{package} could not be installed: {error}");
     let path = String::from_utf8(made.stdout).expect("the interpreter's path is UTF-8");

@@ -4,7 +4,7 @@ use super::instrument::instrument;
 use serde::Deserialize;
 use std::collections::BTreeSet;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::{fs, io};
 
 /// A deliberate bug, defined as a text replacement in one source file.
@@ -58,11 +58,6 @@ pub enum ListError {
         /// The parser's error message.
         error: String,
     },
-}
-
-/// Returns the root of the source tree that this crate was built from.
-pub fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
 /// Loads the list of mutants from the source tree at `root`.
@@ -161,6 +156,7 @@ const LIST: &str = "tests/mutants.yaml";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::root;
 
     fn mutant(find: &str, replace: &str) -> Mutant {
         let killed_by = Killers::Simulator("swarm".into());

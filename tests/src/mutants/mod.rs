@@ -13,6 +13,6 @@ mod runner;
 mod tree;
 
 pub use killer::Limits;
-pub use list::{Killers, ListError, Mutant, Tests, flaws, load, root};
+pub use list::{Killers, ListError, Mutant, Tests, flaws, load};
 pub use runner::{MutantResult, Runner, Verdict};
 pub use tree::Tree;
