@@ -67,7 +67,7 @@ jobs:
           CARGO_PROFILE_DIST_STRIP: "true"
           BINARY: target/${{ matrix.target }}/dist/pico${{ runner.os == 'Windows' && '.exe' || '' }}
         run: |
-          cargo build --locked --profile dist --target "$TARGET"
+          cargo build --locked --package pico --profile dist --target "$TARGET"
           python docs/deploy/package --target "$TARGET" --binary "$BINARY" dist
           echo "PICO=$PWD/$BINARY" >>"$GITHUB_ENV"
       - name: Send requests through a cluster
@@ -104,7 +104,7 @@ jobs:
           apt-get update
           apt-get install --yes gcc-arm-linux-gnueabihf libc6-dev-armhf-cross python3 qemu-user
           rustup target add "$TARGET"
-      - run: cargo build --locked --profile dist --target "$TARGET"
+      - run: cargo build --locked --package pico --profile dist --target "$TARGET"
       - name: Send requests through a cluster
         run: qemu-arm "target/$TARGET/dist/pico" demo --once
       - run: docs/deploy/package --target "$TARGET" --binary "target/$TARGET/dist/pico" --emulator qemu-arm dist

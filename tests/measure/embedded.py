@@ -3,7 +3,7 @@
 
 Run it manually on Linux, with `wrk` installed:
 
-    cargo build --release
+    cargo build --release -p pico
     cargo build --release -p pico-examples --bin benchmark
     tests/measure/embedded.py target/release/pico target/release/benchmark
 

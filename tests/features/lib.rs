@@ -1,0 +1,1 @@
+//! This crate is empty. Its manifest explains its purpose.
