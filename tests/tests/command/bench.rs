@@ -16,8 +16,10 @@ pico_sim::once!(
     waiting_for_late_responses_is_reported,
     unreachable_target_is_reported_with_exit_code_1,
     invalid_flag_prints_one_line_and_exits_with_2,
+    debug_build_warns_that_it_is_unoptimized,
 );
 
+const UNOPTIMIZED: &str = "pico: warning: this is an unoptimized debug build";
 const NO_RESPONSE: &str =
     "pico: no request received a response: check the URL and the failures in the report";
 
@@ -144,14 +146,30 @@ fn invalid_flag_prints_one_line_and_exits_with_2(on: &'static Runtime) {
     }
 }
 
+fn debug_build_warns_that_it_is_unoptimized(on: &'static Runtime) {
+    // Only the binary that Cargo built with this test is known to have the same profile.
+    if std::env::var_os("PICO_BIN").is_some() {
+        return;
+    }
+    let arguments = ["bench", "http", &dead_address().to_string(), "--duration", "10ms", "--json"];
+    let output = on.command().args(arguments).output().unwrap();
+    assert_eq!(output.stderr.starts_with(UNOPTIMIZED.as_bytes()), cfg!(debug_assertions));
+    assert!(serde_json::from_slice::<Value>(&output.stdout).is_ok(), "{output:?}");
+}
+
 fn bench(on: &Runtime, url: &str, arguments: &[&str]) -> Value {
     let output = run(on, url, &[arguments, &["--json"]].concat());
     assert_eq!(output.status.code(), Some(0), "{}", String::from_utf8_lossy(&output.stderr));
     serde_json::from_slice(&output.stdout).unwrap()
 }
 
+/// Runs the benchmark, and removes the warning of a debug build from its output.
 fn run(on: &Runtime, url: &str, arguments: &[&str]) -> Output {
-    on.command().args(["bench", "http", url]).args(arguments).output().unwrap()
+    let mut output = on.command().args(["bench", "http", url]).args(arguments).output().unwrap();
+    if output.stderr.starts_with(UNOPTIMIZED.as_bytes()) {
+        output.stderr.drain(..=output.stderr.iter().position(|byte| *byte == b'\n').unwrap());
+    }
+    output
 }
 
 /// Starts a server that sends the same response on every connection and then closes it.

@@ -42,6 +42,12 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         return Err(Refusal("expected pico bench http".into()).into());
     };
     let plan = Arc::new(Plan::read(matches)?);
+    if cfg!(debug_assertions) {
+        log::write_stderr(
+            "warning: this is an unoptimized debug build, which is several times slower; \
+             benchmark with cargo run --release or an installed pico",
+        );
+    }
     process::raise_descriptors();
     let places = names::resolve_blocking::<P>(&plan.host, plan.port)?;
     let (clock, post) = (Clock::start(), Post::new(plan.workers));
