@@ -37,8 +37,9 @@ macro_rules! on_each_runtime {
 
 /// Runs each scenario `fn name(on: Pair)` once per combination of server and agent runtime.
 ///
-/// `.ci/released` runs the mixed pairs again with a released binary on one side, so use this for
-/// behavior that must work between versions.
+/// The mixed pairs have each runtime on each side, so the other pairs run only with
+/// `--include-ignored`, as in `.ci/full effort`. `.ci/run released` runs the mixed pairs again with
+/// a released binary on one side, so use this for behavior that must work between versions.
 #[macro_export]
 macro_rules! on_each_pair {
     ($($test:ident),* $(,)?) => {
@@ -97,6 +98,15 @@ macro_rules! pairs {
     ($tests:tt $module:ident $binary:ident $platform:tt) => {
         mod $module {
             mod agent_on {
+                macro_rules! ignore_unless_mixed {
+                    ($module $test:item) => {
+                        #[ignore = "the mixed pairs test both runtimes"]
+                        $test
+                    };
+                    ($other:ident $test:item) => {
+                        $test
+                    };
+                }
                 $crate::each_runtime! { pair_tests ($binary $tests) }
             }
         }
@@ -108,11 +118,13 @@ macro_rules! pairs {
 macro_rules! pair_tests {
     (($server:ident [$($test:ident)*]) $module:ident $agent:ident $platform:tt) => {
         mod $module {
-            $(#[test]
-            fn $test() {
-                let (server, agent) = (&$crate::e2e::$server, &$crate::e2e::$agent);
-                let pair = $crate::e2e::Pair { server, agent };
-                $crate::e2e::isolated(|| super::super::super::super::$test(pair));
+            $(ignore_unless_mixed! { $module
+                #[test]
+                fn $test() {
+                    let (server, agent) = (&$crate::e2e::$server, &$crate::e2e::$agent);
+                    let pair = $crate::e2e::Pair { server, agent };
+                    $crate::e2e::isolated(|| super::super::super::super::$test(pair));
+                }
             })*
         }
     };
