@@ -13,6 +13,8 @@ pub(crate) mod port;
 pub mod reason;
 pub mod seed;
 pub(crate) mod shared_map;
+pub(crate) mod sorted_map;
+pub(crate) mod sorted_set;
 pub(crate) mod stream_map;
 #[doc(hidden)]
 pub mod throttle;
