@@ -4,15 +4,15 @@ use super::io::{Io, Timer};
 use super::listeners::{ListenerKey, Listeners};
 use super::message::ListenerId;
 use super::tunnels::Tunnels;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The listeners that have been replaced, but that do not drain yet, by the ID of their successor.
 /// The successor can itself be replaced or removed meanwhile.
 #[derive(Default, Debug)]
-pub(super) struct Handovers(BTreeMap<ListenerId, Vec<Handover>>);
+pub(super) struct Handovers(SortedMap<ListenerId, Vec<Handover>>);
 
 #[derive(Debug)]
 struct Handover {

@@ -4,15 +4,15 @@
 
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::wall::Wall;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 
 /// The expiry of each listener's link.
 #[derive(Default, Debug)]
-pub(super) struct LinkExpiry(BTreeMap<ListenerKey, Entry>);
+pub(super) struct LinkExpiry(SortedMap<ListenerKey, Entry>);
 
 #[derive(Debug)]
 struct Entry {
@@ -38,7 +38,7 @@ impl LinkExpiry {
     pub(super) fn check(&mut self, io: &mut Io) -> Vec<ListenerKey> {
         let mut expired = Vec::new();
         let Some(now) = io.wall() else { return expired };
-        for (key, entry) in &mut self.0 {
+        for (key, entry) in self.0.iter_mut() {
             let left = entry.expires.as_unix().saturating_sub(now.as_unix());
             let had_expired = mem::replace(&mut entry.has_expired, left == 0);
             if left > 0 {

@@ -10,13 +10,14 @@ use super::status::Status;
 use crate::access::endpoints::{Access, EndpointRule, PathPattern, Users};
 use crate::access::private_link::PrivateLink;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::interface::host::Fault;
 use crate::interface::note::Note;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::Defect;
 use crate::routing::EndpointId;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::iter;
@@ -81,7 +82,7 @@ pub(super) struct Listeners {
     keys: ConnIds,
     backend_keys: BackendKeys,
     /// The listeners that have not been asked to stop.
-    ids: BTreeMap<ListenerId, ListenerKey>,
+    ids: SortedMap<ListenerId, ListenerKey>,
     all: PerListener<Listener>,
 }
 
@@ -111,7 +112,7 @@ impl Listeners {
         Self {
             keys: ConnIds::new(Side::Dialed),
             backend_keys: BackendKeys::new(),
-            ids: BTreeMap::new(),
+            ids: SortedMap::new(),
             all: PerListener::new(),
         }
     }
@@ -242,7 +243,7 @@ impl Listeners {
     }
 
     /// Adds the state of the listeners' services to `status`, except for `uncounted`.
-    pub(super) fn count(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
+    pub(super) fn count(&self, status: &mut Status, uncounted: &SortedSet<ListenerKey>) {
         for key in self.all.keys().into_iter().filter(|key| !uncounted.contains(key)) {
             status.unreachable += self.get(key).backends().filter(|it| it.unreachable).count();
         }

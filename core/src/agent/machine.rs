@@ -37,12 +37,12 @@ use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, Event, Host, Input, Notice};
 use crate::interface::note::Note;
 use crate::protocols::rpc;
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -172,7 +172,7 @@ impl Agent {
             ..Status::default()
         });
         let redundant = self.handovers.redundant(&self.listeners, &self.tunnels);
-        let uncounted: BTreeSet<_> = redundant.chain(self.removed.iter().copied()).collect();
+        let uncounted: SortedSet<_> = redundant.chain(self.removed.iter().copied()).collect();
         self.tunnels.count(&mut status, &uncounted);
         self.listeners.count(&mut status, &uncounted);
         self.calls.count(&mut status);

@@ -8,9 +8,9 @@ use super::listeners::ListenerKey;
 use super::message::Message;
 use super::tunnels::Slot;
 use crate::basics::id::AskId;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Fault};
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
@@ -19,12 +19,12 @@ use core::time::Duration;
 /// The DNS cache for the names of an agent's server and services.
 #[derive(Debug, Default)]
 pub(super) struct Names {
-    all: BTreeMap<NameId, Name>,
-    ids: BTreeMap<(String, u16), NameId>,
+    all: SortedMap<NameId, Name>,
+    ids: SortedMap<(String, u16), NameId>,
     /// The number of calls to [`Names::add`] so far, which is the ID of the next new entry.
     added: u64,
     /// The lookups in progress.
-    lookups: BTreeMap<AskId, NameId>,
+    lookups: SortedMap<AskId, NameId>,
     asks: u64,
     /// The timeout of a lookup for a name that has no addresses yet.
     timeout: Duration,

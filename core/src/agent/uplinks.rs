@@ -15,6 +15,8 @@ use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault, Wire};
 use crate::interface::note::Why;
@@ -27,7 +29,6 @@ use crate::protocols::tunnel::stage::{Dial, Stage};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::protocols::{rpc, tunnel};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -40,9 +41,9 @@ use core::net::SocketAddr;
 pub(super) struct Uplinks {
     conns: ConnMap<Uplink>,
     /// The number of connections of each listener that has any.
-    counts: BTreeMap<ListenerKey, usize>,
+    counts: SortedMap<ListenerKey, usize>,
     /// The tunnels that have outlived a heartbeat timeout.
-    retired: BTreeSet<ConnId>,
+    retired: SortedSet<ConnId>,
     /// The transport for connections to the server.
     wire: Wire,
     prefix: String,
@@ -54,7 +55,7 @@ pub(super) struct Uplinks {
     /// Whether the user has paused the agent, so that it refuses new calls.
     paused: bool,
     /// The listeners whose service has a health check and is not healthy.
-    unhealthy: BTreeSet<ListenerKey>,
+    unhealthy: SortedSet<ListenerKey>,
     seed: Seed,
     /// The number of tunnels opened so far, used to derive a separate random seed for each tunnel.
     opened: u64,
@@ -124,8 +125,8 @@ impl Uplinks {
     pub(super) fn new(options: &Options, seed: Seed) -> Self {
         Self {
             conns: ConnMap::new(),
-            counts: BTreeMap::new(),
-            retired: BTreeSet::new(),
+            counts: SortedMap::new(),
+            retired: SortedSet::new(),
             wire: options.proxy.as_ref().map_or(options.wire, |proxy| proxy.wire),
             prefix: options.server.prefix.trim_end_matches('/').into(),
             authority: options.authority.clone().unwrap_or_else(|| {
@@ -135,7 +136,7 @@ impl Uplinks {
             token: options.token.clone(),
             token_generation: 0,
             paused: false,
-            unhealthy: BTreeSet::new(),
+            unhealthy: SortedSet::new(),
             seed,
             opened: 0,
         }
@@ -463,7 +464,7 @@ impl Uplinks {
 
     /// Lets the silent tunnels of these listeners close, so that they do not delay a shutdown.
     pub(super) fn mark_stopping(&mut self, io: &mut Io, listeners: &[ListenerKey]) {
-        let listeners: BTreeSet<_> = listeners.iter().collect();
+        let listeners: SortedSet<_> = listeners.iter().collect();
         for conn in self.select(None) {
             if let Some(uplink) = self.get_mut(conn)
                 && listeners.contains(&uplink.registration.listener)

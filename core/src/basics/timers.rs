@@ -1,7 +1,8 @@
 //! Timer collections that expose many keyed timers to the driver as a single deadline.
 
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, BinaryHeap};
+use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
@@ -89,13 +90,13 @@ impl<K: Copy + Ord> Default for Timers<K> {
 #[derive(Clone, Debug)]
 pub struct Agenda<K> {
     heap: BinaryHeap<Reverse<(Instant, K)>>,
-    earliest: BTreeMap<K, Instant>,
+    earliest: SortedMap<K, Instant>,
 }
 
 impl<K: Copy + Ord> Agenda<K> {
     /// Creates an empty timer queue.
     pub const fn new() -> Self {
-        Self { heap: BinaryHeap::new(), earliest: BTreeMap::new() }
+        Self { heap: BinaryHeap::new(), earliest: SortedMap::new() }
     }
 
     /// Schedules a tick for `key` at `at`. Does nothing if `at` is `None` or an earlier tick is

@@ -5,7 +5,7 @@
 
 use super::endpoint::EndpointId;
 use super::routes::{Place, Routes, Upstream, shard_of};
-use alloc::collections::BTreeMap;
+use crate::basics::sorted_map::SortedMap;
 use alloc::format;
 use alloc::sync::Arc;
 
@@ -36,8 +36,8 @@ impl AgentState {
 /// The number of available tunnels behind each target that has unavailable ones.
 ///
 /// The table is sharded, so that a change copies only a small part of it.
-pub(super) type Availability = BTreeMap<usize, Arc<BTreeMap<AvailabilityKey, Targets>>>;
-type Targets = BTreeMap<Place, u32>;
+pub(super) type Availability = SortedMap<usize, Arc<SortedMap<AvailabilityKey, Targets>>>;
+type Targets = SortedMap<Place, u32>;
 
 /// Identifies an endpoint in a directory entry about availability. This is the endpoint ID, or its
 /// digest if the ID leaves no room for the entry's prefix.

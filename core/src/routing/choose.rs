@@ -4,21 +4,23 @@ use super::peers::PeerHealth;
 use super::routes::{Place, Upstream};
 use crate::basics::id::Boot;
 use crate::basics::seed::{Dice, fnv1a};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 /// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
     /// The number of calls in flight to each target, and the node for which it substitutes, if any.
-    calls: BTreeMap<Place, (u32, Option<Boot>)>,
+    calls: SortedMap<Place, (u32, Option<Boot>)>,
     /// For each other node, the calls in flight on its substitutes, which count toward its load.
-    substituted: BTreeMap<Place, u32>,
+    substituted: SortedMap<Place, u32>,
     /// Targets that are congested by large bodies, each with the time at which that mark expires.
     busy: VecDeque<(Instant, Place)>,
     /// Tunnels that are suspected of being dead.
-    suspected: BTreeSet<Place>,
+    suspected: SortedSet<Place>,
     /// Tunnels whose agents could not reach their service, each with the time until which it is
     /// avoided.
     avoided: VecDeque<(Instant, Place)>,
@@ -28,10 +30,10 @@ impl Loads {
     /// Creates the state for a worker with no calls in flight.
     pub const fn new() -> Self {
         Self {
-            calls: BTreeMap::new(),
-            substituted: BTreeMap::new(),
+            calls: SortedMap::new(),
+            substituted: SortedMap::new(),
             busy: VecDeque::new(),
-            suspected: BTreeSet::new(),
+            suspected: SortedSet::new(),
             avoided: VecDeque::new(),
         }
     }

@@ -8,14 +8,14 @@
 use super::endpoint::EndpointId;
 use super::outliers::Rank;
 use super::routes::{Place, Upstream};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 /// One worker's record of the targets whose latest calls ended early.
 #[derive(Default, Debug)]
 pub(crate) struct EarlyEnds {
-    endpoints: BTreeMap<EndpointId, Streaks>,
+    endpoints: SortedMap<EndpointId, Streaks>,
     /// The total number of streaks.
     count: usize,
     next_sweep: Instant,
@@ -24,7 +24,7 @@ pub(crate) struct EarlyEnds {
 /// The streaks of one endpoint, of which there is at least one.
 #[derive(Default, Debug)]
 struct Streaks {
-    targets: BTreeMap<Place, Streak>,
+    targets: SortedMap<Place, Streak>,
     /// The total weight of the endpoint's targets at the latest review.
     weight: u32,
     /// Whether any of the endpoint's services has sent data on a TCP connection.
@@ -55,7 +55,7 @@ impl EarlyEnds {
         endpoint: &EndpointId,
         group: &[Upstream],
         is_usable: impl Fn(Place) -> bool,
-        ranks: &mut BTreeMap<Place, Rank>,
+        ranks: &mut SortedMap<Place, Rank>,
     ) {
         let Some(Streaks { targets, weight, .. }) = self.endpoints.get_mut(endpoint) else {
             return;

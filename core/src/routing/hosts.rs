@@ -2,8 +2,8 @@
 
 use super::endpoint::{EndpointId, without_port};
 use crate::basics::shared_map::SharedMap;
+use crate::basics::sorted_map::SortedMap;
 use alloc::borrow::Cow;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -23,11 +23,11 @@ pub struct Hosts {
 /// The custom domains in the endpoints file.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 struct FileHosts {
-    exact: BTreeMap<String, EndpointId>,
+    exact: SortedMap<String, EndpointId>,
     /// Wildcard domains, keyed by the part after `*.`.
-    wildcards: BTreeMap<String, EndpointId>,
+    wildcards: SortedMap<String, EndpointId>,
     /// The exact (non-wildcard) host names of each endpoint.
-    names: BTreeMap<EndpointId, Vec<String>>,
+    names: SortedMap<EndpointId, Vec<String>>,
 }
 
 /// Why a host name cannot be assigned to an endpoint.

@@ -8,8 +8,9 @@
 
 use super::endpoint::EndpointId;
 use super::routes::{Place, Upstream};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 /// One worker's recent results from the targets that have failed.
@@ -19,7 +20,7 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 pub(crate) struct Outliers {
     /// A target has a history only after a failure, so healthy endpoints use no memory.
-    histories: BTreeMap<EndpointId, BTreeMap<Place, History>>,
+    histories: SortedMap<EndpointId, SortedMap<Place, History>>,
     /// The total number of histories.
     count: usize,
     /// When old histories were last removed.
@@ -135,7 +136,7 @@ impl Outliers {
         endpoint: &EndpointId,
         group: &[Upstream],
         is_usable: impl Fn(Place) -> bool,
-        ranks: &mut BTreeMap<Place, Rank>,
+        ranks: &mut SortedMap<Place, Rank>,
     ) {
         let Some(histories) = self.histories.get_mut(endpoint) else { return };
         let usable = group.iter().map(|upstream| upstream.place).filter(|place| is_usable(*place));
@@ -282,7 +283,7 @@ impl Outliers {
             all.retain(|_, one| now < one.updated + lifetime && (one.ejected || !is_full));
             !all.is_empty()
         });
-        self.count = self.histories.values().map(BTreeMap::len).sum();
+        self.count = self.histories.values().map(SortedMap::len).sum();
         self.swept = Some(now);
     }
 }

@@ -6,7 +6,7 @@ use super::endpoint::EndpointId;
 use super::shortcuts::Shortcuts;
 use crate::basics::id::{Boot, ConnId, WorkerId};
 use crate::basics::seed::fnv1a;
-use alloc::collections::BTreeMap;
+use crate::basics::sorted_map::SortedMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -57,7 +57,7 @@ pub enum Change {
     Remove(EndpointId, Place),
 }
 
-type Shard = BTreeMap<EndpointId, Arc<[Upstream]>>;
+type Shard = SortedMap<EndpointId, Arc<[Upstream]>>;
 type Group = Vec<Arc<Shard>>;
 
 /// The fan-out of the routing table: the number of groups, and of shards per group. A change copies
@@ -112,7 +112,7 @@ impl Routes {
         after: Option<&EndpointId>,
     ) -> impl Iterator<Item = (&'a EndpointId, &'a [Upstream])> + use<'a> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut heads = BTreeMap::new();
+        let mut heads = SortedMap::new();
         for shard in self.shards() {
             let mut rest = shard.range::<EndpointId, _>((from, Bound::Unbounded));
             if let Some((endpoint, upstreams)) = rest.next() {

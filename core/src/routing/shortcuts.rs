@@ -7,13 +7,13 @@ use super::outliers::Rank;
 use super::routes::{Place, Routes, Upstream};
 use crate::basics::id::Boot;
 use crate::basics::seed::Dice;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{narrow, wide};
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The shortcuts of each endpoint, each with the node that it bypasses.
-pub(super) type Shortcuts = BTreeMap<EndpointId, Vec<(Place, Boot)>>;
+pub(super) type Shortcuts = SortedMap<EndpointId, Vec<(Place, Boot)>>;
 
 impl Routes {
     /// Registers the tunnel at `place` as a shortcut that bypasses the node `holder`, or

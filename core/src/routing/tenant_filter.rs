@@ -2,7 +2,7 @@
 
 use super::EndpointId;
 use super::endpoint::TCP_PREFIX;
-use alloc::collections::BTreeMap;
+use crate::basics::sorted_map::SortedMap;
 use alloc::format;
 use core::ops::Bound::{Excluded, Included};
 
@@ -25,7 +25,7 @@ impl<'a> TenantFilter<'a> {
     /// Iterates in order over the selected entries of a map, without visiting the others.
     pub(crate) fn entries<'m, V>(
         self,
-        map: &'m BTreeMap<EndpointId, V>,
+        map: &'m SortedMap<EndpointId, V>,
     ) -> impl Iterator<Item = (&'m EndpointId, &'m V)> + use<'a, 'm, V> {
         // `-` is the lowest character in an ID, and `.` is the next.
         let ranges = self.0.into_iter().flat_map(move |name| {

@@ -1,6 +1,6 @@
 //! Divides the slots of a bounded queue among the parties that use it.
 
-use alloc::collections::BTreeMap;
+use crate::basics::sorted_map::SortedMap;
 
 /// The slots of a queue that each party, identified by a key `K`, holds.
 ///
@@ -11,13 +11,13 @@ use alloc::collections::BTreeMap;
 #[derive(Debug)]
 pub(super) struct Shares<K, const EACH: usize> {
     /// The number of slots of each party that has any.
-    held: BTreeMap<K, usize>,
+    held: SortedMap<K, usize>,
     total: usize,
 }
 
 impl<K, const EACH: usize> Default for Shares<K, EACH> {
     fn default() -> Self {
-        Self { held: BTreeMap::new(), total: 0 }
+        Self { held: SortedMap::new(), total: 0 }
     }
 }
 

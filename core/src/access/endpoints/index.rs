@@ -1,15 +1,16 @@
 //! Indexes that find the rules for a name without visiting every rule.
 
 use crate::access::auth::EndpointPattern;
-use alloc::collections::{BTreeMap, BTreeSet};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use alloc::string::String;
 
 /// A map that finds the keys with which a text begins or ends. A search takes one lookup for each
 /// distinct key length.
 #[derive(Clone, Default, Debug)]
 pub struct AffixMap<T> {
-    values: BTreeMap<String, T>,
-    lengths: BTreeSet<usize>,
+    values: SortedMap<String, T>,
+    lengths: SortedSet<usize>,
 }
 
 impl<T> AffixMap<T> {
@@ -37,7 +38,7 @@ impl<T> AffixMap<T> {
 #[derive(Clone, Default, Debug)]
 pub struct PatternIndex {
     /// The positions of the patterns without a wildcard.
-    single: BTreeMap<String, usize>,
+    single: SortedMap<String, usize>,
     /// The positions of the other patterns, by the text before and then after the wildcard.
     wildcards: AffixMap<AffixMap<usize>>,
     len: usize,

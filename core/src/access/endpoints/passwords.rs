@@ -6,10 +6,11 @@
 use super::hashes::PasswordHash;
 use crate::access::auth::EndpointPattern;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use blake2::{Blake2s256, Digest as _};
@@ -116,10 +117,10 @@ pub(crate) struct Passwords<W> {
     accepted: Recent,
     /// Separate from `accepted`, so that wrong passwords cannot evict correct ones.
     rejected: Recent,
-    pending: BTreeMap<Digest, Pending<W>>,
+    pending: SortedMap<Digest, Pending<W>>,
     timeouts: Agenda<Digest>,
     /// The usage of each rule that has pending checks.
-    usage: BTreeMap<Arc<str>, Usage>,
+    usage: SortedMap<Arc<str>, Usage>,
 }
 
 #[derive(Debug)]
@@ -148,9 +149,9 @@ impl<W> Passwords<W> {
         Self {
             accepted: Recent::new(ACCEPTED_MAX),
             rejected: Recent::new(REJECTED_MAX),
-            pending: BTreeMap::new(),
+            pending: SortedMap::new(),
             timeouts: Agenda::new(),
-            usage: BTreeMap::new(),
+            usage: SortedMap::new(),
         }
     }
 
@@ -218,14 +219,14 @@ impl<W> Passwords<W> {
 /// A bounded set that approximates LRU eviction with two generations.
 #[derive(Debug)]
 struct Recent {
-    young: BTreeSet<Digest>,
-    old: BTreeSet<Digest>,
+    young: SortedSet<Digest>,
+    old: SortedSet<Digest>,
     capacity: usize,
 }
 
 impl Recent {
     const fn new(capacity: usize) -> Self {
-        Self { young: BTreeSet::new(), old: BTreeSet::new(), capacity }
+        Self { young: SortedSet::new(), old: SortedSet::new(), capacity }
     }
 
     /// Returns `true` if the set contains `key`, and marks the key as recently used.

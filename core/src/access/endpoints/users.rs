@@ -3,10 +3,11 @@
 use super::hashes::{InvalidUser, Password, PasswordHash};
 use super::passwords::{Digest, PasswordCheck};
 use crate::access::auth::EndpointPattern;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::protocols::bearer::credentials;
 use crate::protocols::head::Fields;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -23,9 +24,9 @@ pub struct Users(Arc<Entries>);
 #[derive(Clone, Default, PartialEq, Eq)]
 struct Entries {
     /// The digests of `user:password` for all plain passwords.
-    plain: BTreeSet<Digest>,
+    plain: SortedSet<Digest>,
     /// The password hashes, by the digest of the user name.
-    hashed: BTreeMap<Digest, PasswordHash>,
+    hashed: SortedMap<Digest, PasswordHash>,
     /// The number of entries, including duplicates.
     count: usize,
 }

@@ -1,7 +1,7 @@
 //! The accounts that may use an endpoint after login (`spec/access.md`).
 
 use super::Identity;
-use alloc::collections::BTreeSet;
+use crate::basics::sorted_set::SortedSet;
 use alloc::format;
 use alloc::string::String;
 
@@ -9,10 +9,10 @@ use alloc::string::String;
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct AllowList {
     /// In lowercase, like `domains`.
-    emails: BTreeSet<String>,
-    domains: BTreeSet<String>,
-    groups: BTreeSet<String>,
-    subjects: BTreeSet<String>,
+    emails: SortedSet<String>,
+    domains: SortedSet<String>,
+    groups: SortedSet<String>,
+    subjects: SortedSet<String>,
 }
 
 impl AllowList {

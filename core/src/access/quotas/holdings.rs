@@ -2,18 +2,18 @@
 
 use super::{Claim, Exceeded, Owner, Quota, Quotas};
 use crate::basics::id::{ConnId, WorkerId};
-use alloc::collections::BTreeMap;
+use crate::basics::sorted_map::SortedMap;
 use alloc::vec::Vec;
 
 /// Tracks which quota units (claims) each connection of a node holds. Memory use is proportional to
 /// the number of connections.
 #[derive(Default, Debug)]
 pub(crate) struct Holdings {
-    held: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
+    held: SortedMap<(WorkerId, ConnId), Vec<Claim>>,
     /// The quota claims of unresponsive tunnels. These claims are set aside and not counted, so
     /// that new tunnels can replace dead ones.
-    silent: BTreeMap<(WorkerId, ConnId), Vec<Claim>>,
-    counts: BTreeMap<Claim, u32>,
+    silent: SortedMap<(WorkerId, ConnId), Vec<Claim>>,
+    counts: SortedMap<Claim, u32>,
 }
 
 impl Holdings {

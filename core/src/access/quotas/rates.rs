@@ -9,8 +9,8 @@
 //! workers when the total exceeds the limit.
 
 use super::Claim;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -18,7 +18,7 @@ use core::time::Duration;
 /// endpoint.
 #[derive(Default, Debug)]
 pub(crate) struct Rates {
-    buckets: BTreeMap<Claim, Bucket>,
+    buckets: SortedMap<Claim, Bucket>,
     /// Token bucket updates that are waiting to be sent: from a worker to the control plane, or
     /// from the control plane to the workers.
     updates: Vec<(Claim, Duration)>,

@@ -30,6 +30,7 @@ use super::status::{Outcomes, Status};
 use crate::access::endpoints::passwords::Passwords;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::basics::wall::Wall;
@@ -37,7 +38,7 @@ use crate::interface::host::Fault;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::proxy::call::{BUSY_BYTES, Record, Response};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::IpAddr;
 use deferred_end::DeferredEnd;
@@ -70,7 +71,7 @@ pub(super) struct Calls {
     ///
     /// A held call gets no flow-control credit, so it buffers at most its initial window, and the
     /// stream limit of the tunnels bounds the number of such calls.
-    pub(super) held: BTreeMap<BackendKey, VecDeque<CallId>>,
+    pub(super) held: SortedMap<BackendKey, VecDeque<CallId>>,
     /// Captures the calls for the inspector, if there is one.
     pub(super) recorder: Option<Box<Recorder>>,
     /// The calls without a tunnel, such as those that the inspector has started, oldest first.
@@ -133,7 +134,7 @@ impl Calls {
             busy: VecDeque::new(),
             unanswered: Vec::new(),
             passwords: Passwords::new(),
-            held: BTreeMap::new(),
+            held: SortedMap::new(),
             recorder: options.capture.map(|options| Box::new(Recorder::new(options))),
             replays: VecDeque::new(),
             outcomes: Outcomes::default(),
@@ -286,7 +287,7 @@ impl Calls {
         }
         match reason.filter(|_| call.response < Response::Ended) {
             Some(crate::protocols::resume::MOVED) if call.is_resumable => {
-                self.outcomes.answered += 1
+                self.outcomes.answered += 1;
             }
             Some(reason) => self.outcomes.failed.add(reason, 1),
             None => self.outcomes.answered += 1,

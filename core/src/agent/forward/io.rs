@@ -5,9 +5,10 @@ use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::limits::Limits;
 use crate::basics::outbox::Outbox;
 use crate::basics::seed::{Dice, Seed};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{self, Action, Interest};
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use core::net::SocketAddr;
 
@@ -27,7 +28,7 @@ pub(super) struct Io {
     pub(super) actions: VecDeque<Action<Message>>,
     pub(super) reports: VecDeque<Report>,
     /// The connection that waits for each DNS lookup.
-    pub(super) lookups: BTreeMap<u64, SessionId>,
+    pub(super) lookups: SortedMap<u64, SessionId>,
     /// The number of DNS lookups so far.
     pub(super) resolved: u64,
     /// The number of opening handshakes so far, which orders the attempts to resume.
@@ -55,7 +56,7 @@ impl Io {
             preferred: None,
             actions: VecDeque::new(),
             reports: VecDeque::new(),
-            lookups: BTreeMap::new(),
+            lookups: SortedMap::new(),
             resolved: 0,
             handshakes: 0,
             ids: ConnIds::new(Side::Dialed),

@@ -9,11 +9,11 @@ use crate::basics::limits::Limits;
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::outbox::Outbox;
 use crate::basics::seed::Seed;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use crate::interface::host::{Action, Event, Fault, Host, Input, Notice, Port};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -22,7 +22,7 @@ use core::net::SocketAddr;
 #[derive(Debug)]
 pub struct Forwarder {
     io: Io,
-    sessions: BTreeMap<SessionId, Box<Session>>,
+    sessions: SortedMap<SessionId, Box<Session>>,
     /// The number of connections accepted so far, which is the ID of the latest one.
     accepted: SessionId,
     timers: Agenda<SessionId>,
@@ -46,7 +46,7 @@ impl Forwarder {
     pub fn new(options: Options, seed: Seed, limits: Arc<Limits>) -> Self {
         Self {
             io: Io::new(options, seed, limits),
-            sessions: BTreeMap::new(),
+            sessions: SortedMap::new(),
             accepted: 0,
             timers: Agenda::new(),
             state: State::Running,

@@ -22,10 +22,10 @@ use super::uplinks::Uplinks;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::interface::event::{Event, HealthFailure};
 use crate::interface::host::{Action, Fault, Wire};
 use crate::protocols::head::{Fields, RequestHead};
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use core::time::Duration;
 use greeting::Greeting;
@@ -36,7 +36,7 @@ use probe::{Probe, Progress};
 /// The health checks of all listeners that have one.
 #[derive(Debug)]
 pub(super) struct Health {
-    checks: BTreeMap<ListenerKey, Check>,
+    checks: SortedMap<ListenerKey, Check>,
     probes: ConnMap<Probe>,
     /// The number of checks in progress.
     running: usize,
@@ -92,7 +92,7 @@ enum Phase {
 impl Health {
     pub(super) fn new(limits: &Limits) -> Self {
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
-        Self { checks: BTreeMap::new(), probes: ConnMap::new(), running: 0, limits }
+        Self { checks: SortedMap::new(), probes: ConnMap::new(), running: 0, limits }
     }
 
     /// Starts checking a listener's service, which counts as unhealthy until a check has passed.
@@ -141,7 +141,7 @@ impl Health {
 
     /// Stops all checks, because the agent is finishing.
     pub(super) fn clear(&mut self, cx: &mut Context<'_>) {
-        while let Some(key) = self.checks.keys().next().copied() {
+        while let Some((&key, _)) = self.checks.first_key_value() {
             self.remove(cx, key);
         }
         debug_assert!(self.probes.is_empty() && self.running == 0, "a probe outlived its check");

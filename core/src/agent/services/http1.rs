@@ -11,6 +11,7 @@ use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Fault};
 use crate::protocols::head::ResponseHead;
@@ -18,7 +19,6 @@ use crate::protocols::http1::{client, rules};
 use crate::protocols::rpc::Word;
 use crate::proxy::call::Response;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -29,7 +29,7 @@ use core::time::Duration;
 pub(super) struct Http1 {
     conns: ConnMap<Box<Conn>>,
     /// The connection pool of each service that has been dialed.
-    pools: BTreeMap<NameId, Pool>,
+    pools: SortedMap<NameId, Pool>,
     persistence: PerBackend<Persistence>,
     limits: Arc<Limits>,
 }
@@ -71,7 +71,7 @@ impl Http1 {
     pub(super) const fn new(limits: Arc<Limits>) -> Self {
         Self {
             conns: ConnMap::new(),
-            pools: BTreeMap::new(),
+            pools: SortedMap::new(),
             persistence: PerBackend::new(),
             limits,
         }

@@ -17,6 +17,7 @@ use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::http1::{Cause, Defect};
@@ -24,7 +25,7 @@ use crate::protocols::http2::StreamId;
 use crate::protocols::http2::client::{self, Input, Machine};
 use crate::protocols::rpc::Word;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
@@ -44,7 +45,7 @@ pub(super) struct Http2 {
 #[derive(Default, Debug)]
 struct Sharing {
     /// The established connections, by the only client address that may use them, if any.
-    conns: BTreeMap<Peer, Vec<ConnId>>,
+    conns: SortedMap<Peer, Vec<ConnId>>,
     /// The waiting call for which a new HTTP/2 connection is being dialed, if any.
     dialer: Option<CallId>,
     /// Calls that are waiting for a connection with an available stream.
@@ -74,7 +75,7 @@ struct Conn {
     /// The HTTP/2 client state machine, or `None` while connecting.
     http: Option<Machine>,
     /// The calls in flight, keyed by stream.
-    calls: BTreeMap<StreamId, CallId>,
+    calls: SortedMap<StreamId, CallId>,
     /// Whether the connection has ever carried a call.
     used: bool,
     /// The deadline of the connect timeout or the idle timeout.
@@ -257,7 +258,7 @@ impl Http2 {
                 let due = Some(cx.io.dial(conn, to, route.wire));
                 let peer = route.is_in_process().then_some(to);
                 let shared =
-                    Conn { backend, peer, http: None, calls: BTreeMap::new(), used: false, due };
+                    Conn { backend, peer, http: None, calls: SortedMap::new(), used: false, due };
                 self.conns.insert(conn, Box::new(shared));
             }
             Next::Fail(fault) => {

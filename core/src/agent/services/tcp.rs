@@ -9,6 +9,7 @@ use crate::agent::options::ProxyProtocol;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
@@ -17,7 +18,6 @@ use crate::protocols::resume::{self, Budget};
 use crate::protocols::rpc::Word;
 use crate::protocols::tcp::{self, Stream};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::BytesMut;
@@ -28,7 +28,7 @@ use core::time::Duration;
 pub(super) struct Tcp {
     conns: ConnMap<Box<Conn>>,
     /// The resumable connections, by the digests of their secrets.
-    tickets: BTreeMap<Digest, ConnId>,
+    tickets: SortedMap<Digest, ConnId>,
     budget: Budget,
     resume_timeout: Duration,
 }

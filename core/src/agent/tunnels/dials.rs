@@ -10,8 +10,9 @@
 //! occasional attempt, however many endpoints it has.
 
 use super::Slot;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use core::net::SocketAddr;
 use core::time::Duration;
 
@@ -27,7 +28,7 @@ pub(super) struct Dials {
     /// lower priority.
     spare: VecDeque<Slot>,
     /// The addresses that are working off a queue of connections, and when that assumption expires.
-    backlogged: BTreeMap<SocketAddr, Instant>,
+    backlogged: SortedMap<SocketAddr, Instant>,
 }
 
 /// Whether the proxy accepts the agent's credentials.
@@ -54,7 +55,7 @@ impl Dials {
             under_way: 0,
             waiting: VecDeque::new(),
             spare: VecDeque::new(),
-            backlogged: BTreeMap::new(),
+            backlogged: SortedMap::new(),
         }
     }
 

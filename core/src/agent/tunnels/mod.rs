@@ -22,6 +22,7 @@ use super::uplinks::{UplinkEvent, Uplinks};
 use crate::access::login::wire;
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::history::Introduction;
 use crate::interface::event::Event;
@@ -33,7 +34,6 @@ use crate::protocols::rpc;
 use crate::protocols::tcp;
 use crate::protocols::tunnel::Refusal;
 use crate::routing::EndpointId;
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use attempts::Failure;
@@ -122,7 +122,7 @@ impl Tunnels {
 
     /// Adds the number of listeners in each state, and of their tunnels, to `status`. Of the
     /// listeners in `uncounted`, only the tunnels are added.
-    pub(super) fn count(&self, status: &mut Status, uncounted: &BTreeSet<ListenerKey>) {
+    pub(super) fn count(&self, status: &mut Status, uncounted: &SortedSet<ListenerKey>) {
         for key in self.listeners() {
             let group = self.groups.at(key);
             let tunnels = group.all().map(|one| one.old.len() + usize::from(one.is_online()));

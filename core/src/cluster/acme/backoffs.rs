@@ -2,8 +2,8 @@
 //! backoff, so they can take over.
 
 use crate::basics::backoff::Backoff;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::time::Duration;
 
@@ -15,7 +15,7 @@ const SHARED_DELAY_MAX: Duration = Duration::from_secs(30);
 #[derive(Default)]
 pub(super) struct Backoffs {
     node: Streak,
-    names: BTreeMap<String, Streak>,
+    names: SortedMap<String, Streak>,
 }
 
 /// Consecutive failures, and the end of the resulting wait.

@@ -8,10 +8,11 @@ use super::schedule::Schedule;
 use super::session::Context;
 use super::store::{Change, Claim, Store};
 use crate::basics::seed::Dice;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::wall::Wall;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use bytes::Bytes;
 use core::time::Duration;
@@ -26,7 +27,7 @@ pub(super) struct Local {
     pub(super) clock: Monotonic,
     pub(super) store: Store,
     /// The other live nodes.
-    pub(super) others: BTreeSet<String>,
+    pub(super) others: SortedSet<String>,
     /// The claim that remains between tasks while an order waits for a slow DNS command.
     pub(super) parked_claim: Option<Claim>,
     pub(super) actions: VecDeque<Action>,
@@ -45,7 +46,7 @@ impl Local {
             crypto,
             rng,
             clock: Monotonic::default(),
-            others: BTreeSet::new(),
+            others: SortedSet::new(),
             parked_claim: None,
             actions: VecDeque::new(),
             reading: None,

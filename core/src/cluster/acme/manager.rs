@@ -10,10 +10,10 @@ use super::store::{Certificate, Change, RenewalRequest};
 use super::task::{Outcome, Task};
 use crate::basics::machine::Machine;
 use crate::basics::seed::Seed;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt;
@@ -27,7 +27,7 @@ const JOIN_WAIT: Duration = Duration::from_mins(5);
 /// order or check at a time, besides one order that waits for a slow DNS command.
 pub struct Manager {
     local: Local,
-    wanted: BTreeMap<String, Wanted>,
+    wanted: SortedMap<String, Wanted>,
     has_members: bool,
     has_records: bool,
     /// The end of the wait for other nodes after a failed join.
@@ -53,7 +53,7 @@ impl Manager {
     pub fn new(options: Options, crypto: Box<dyn Crypto + Send + Sync>, seed: &Seed) -> Self {
         Self {
             local: Local::new(options, crypto, seed.fork("acme").roll()),
-            wanted: BTreeMap::new(),
+            wanted: SortedMap::new(),
             has_members: false,
             has_records: false,
             postponed_until: Instant::ZERO,

@@ -3,8 +3,8 @@
 
 use super::message::Challenge;
 use super::store::{Claim, Store};
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -19,7 +19,7 @@ pub(super) struct Peers<'a> {
     pub(super) store: &'a Store,
     pub(super) node: &'a str,
     /// The other live nodes.
-    pub(super) others: &'a BTreeSet<String>,
+    pub(super) others: &'a SortedSet<String>,
     pub(super) now: Instant,
 }
 

@@ -7,10 +7,10 @@ use super::message::{Challenge, RenewalState};
 use super::objects::Url;
 use super::options::{Method, Wanted};
 use crate::basics::seed::fnv1a;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::cluster::records::NEVER;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
@@ -206,18 +206,18 @@ pub(super) struct Store {
     ca: String,
     node: String,
     /// There is more than one account if a node ordered before it could reach the others.
-    accounts: BTreeMap<String, Account>,
+    accounts: SortedMap<String, Account>,
     budget: Budget,
     /// Certificates by name and CA.
-    certificates: BTreeMap<String, BTreeMap<String, Certificate>>,
-    attempts: BTreeMap<String, Attempts>,
-    renewals: BTreeMap<String, Renewal>,
-    requests: BTreeMap<String, RenewalRequest>,
+    certificates: SortedMap<String, SortedMap<String, Certificate>>,
+    attempts: SortedMap<String, Attempts>,
+    renewals: SortedMap<String, Renewal>,
+    requests: SortedMap<String, RenewalRequest>,
     /// An index of the challenges in `attempts`.
-    challenges: BTreeMap<String, Challenge>,
+    challenges: SortedMap<String, Challenge>,
     /// Claims by node, with the time at which they were received.
-    claims: BTreeMap<String, (Claim, Instant)>,
-    acknowledgments: BTreeMap<String, Vec<u32>>,
+    claims: SortedMap<String, (Claim, Instant)>,
+    acknowledgments: SortedMap<String, Vec<u32>>,
 }
 
 impl Store {
@@ -382,7 +382,7 @@ fn encode<T: Serialize>(value: &T) -> Option<Bytes> {
     serde_json::to_vec(value).ok().map(Bytes::from)
 }
 
-fn set<T>(map: &mut BTreeMap<String, T>, key: &str, value: Option<T>) {
+fn set<T>(map: &mut SortedMap<String, T>, key: &str, value: Option<T>) {
     match value {
         Some(value) => map.insert(key.into(), value),
         None => map.remove(key),

@@ -1,7 +1,8 @@
 //! The `_acme-challenge` zones, and the responses to DNS queries for them (RFC 1035 and, for EDNS,
 //! RFC 6891).
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -9,11 +10,11 @@ use alloc::vec::Vec;
 /// lowercase wire format.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct Zones {
-    apexes: BTreeSet<Vec<u8>>,
+    apexes: SortedSet<Vec<u8>>,
     /// The target of the NS records. The default is the parent of each zone.
     name_server: Option<Vec<u8>>,
     /// The TXT values by name.
-    pending: BTreeMap<Vec<u8>, BTreeSet<String>>,
+    pending: SortedMap<Vec<u8>, SortedSet<String>>,
 }
 
 /// A response in its complete form, and in the form that sends the client to TCP.
@@ -48,7 +49,7 @@ impl Zones {
         let apex = |name: &str| [LABEL, &encode(name.strip_prefix("*.").unwrap_or(name))].concat();
         let (apexes, name_server) =
             (names.into_iter().map(apex).collect(), name_server.map(encode));
-        Self { apexes, name_server, pending: BTreeMap::new() }
+        Self { apexes, name_server, pending: SortedMap::new() }
     }
 
     /// Adds a TXT record. `name` starts with `_acme-challenge.`.

@@ -1,8 +1,9 @@
 //! HTTP-01 challenges (RFC 8555, section 8.3).
 
 use crate::access::endpoints::unescaped;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::protocols::head::RequestHead;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use http::Method;
@@ -10,11 +11,11 @@ use http::Method;
 /// The names for which the node obtains certificates, and their pending HTTP challenges.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub struct HttpChallenges {
-    exact: BTreeSet<String>,
+    exact: SortedSet<String>,
     /// The domains of the wildcards, without `*.`.
-    wildcards: BTreeSet<String>,
+    wildcards: SortedSet<String>,
     /// The key authorizations, by host and token.
-    pending: BTreeMap<(String, Vec<u8>), String>,
+    pending: SortedMap<(String, Vec<u8>), String>,
 }
 
 /// What the node does with a request for the challenge path of a managed name.

@@ -10,8 +10,9 @@ use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine};
 use super::wire::{Message, Messages};
 use crate::basics::id::Boot;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::time::Duration;
 
 /// The progress of the initial sync.
@@ -20,7 +21,7 @@ pub(super) enum Stage {
     /// The node is searching for a member that has finished its own initial sync.
     Searching(Searching),
     /// The node is waiting for its replica of each endpoint log to reach the given sequence number.
-    CatchingUp(BTreeMap<Boot, u64>),
+    CatchingUp(SortedMap<Boot, u64>),
     Ready,
 }
 
@@ -33,12 +34,12 @@ pub(super) struct Searching {
     open: usize,
     /// The nodes that were already sent a join request. They are skipped until the periodic retry
     /// clears this set.
-    tried: BTreeSet<Boot>,
+    tried: SortedSet<Boot>,
     /// The nodes that responded to a join request but have not finished their own initial sync.
-    joining: BTreeSet<Boot>,
+    joining: SortedSet<Boot>,
     /// The highest sequence number of each endpoint log that nodes in their own initial sync have
     /// reported. These become the sync targets if no ready node is found.
-    goals: BTreeMap<Boot, u64>,
+    goals: SortedMap<Boot, u64>,
 }
 
 impl Default for Stage {
@@ -112,7 +113,7 @@ impl Machine {
     pub(super) fn handle_join_response(&mut self, from: Boot, messages: Messages<'_>) {
         let Stage::Searching(search) = &mut self.join.stage else { return };
         search.open = search.open.saturating_sub(1);
-        let (mut goals, mut joining) = (BTreeMap::new(), false);
+        let (mut goals, mut joining) = (SortedMap::new(), false);
         for message in messages.filter_map(Result::ok) {
             if let Message::Heads { heads, .. } = message {
                 goals.extend(heads.iter().map(|head| (head.boot, head.head)));

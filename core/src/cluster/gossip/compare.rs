@@ -7,7 +7,7 @@ use super::member::State;
 use super::spread::HEADS_PER_MESSAGE;
 use super::wire::{Head, Message, Scope, Standing};
 use crate::basics::id::{AskId, Boot};
-use alloc::collections::BTreeSet;
+use crate::basics::sorted_set::SortedSet;
 use alloc::vec::Vec;
 
 impl Machine {
@@ -133,7 +133,7 @@ impl Machine {
         if !self.allow_full_scan(reply) {
             return;
         }
-        let listed: BTreeSet<Boot> = heads.iter().map(|head| head.boot).collect();
+        let listed: SortedSet<Boot> = heads.iter().map(|head| head.boot).collect();
         let all =
             [&self.me].into_iter().chain(self.members.live_members().map(|known| &known.member));
         let missing = all.filter(|member| !listed.contains(&member.boot));

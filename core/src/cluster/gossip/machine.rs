@@ -14,12 +14,13 @@ use super::spread::Spread;
 use super::wire::{CLUSTER_MAX, VERSION};
 use crate::basics::id::{AskId, Boot};
 use crate::basics::seed::{Dice, Seed};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
 use crate::interface::note::Missing;
 use crate::routing::EndpointId;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -251,7 +252,7 @@ pub struct Machine {
     pub(super) own: Own,
     pub(super) replicas: Replicas,
     pub(super) spread: Spread,
-    pub(super) syncs: BTreeMap<AskId, super::consult::PendingSync>,
+    pub(super) syncs: SortedMap<AskId, super::consult::PendingSync>,
     pub(super) last_sync_id: u64,
     pub(super) join: Join,
     /// The cached anti-entropy digest, or `None` if the state changed since it was computed.
@@ -308,7 +309,7 @@ impl Machine {
             own: Own::new(RingLimits::default()),
             replicas: Replicas::default(),
             spread: Spread::new(now),
-            syncs: BTreeMap::new(),
+            syncs: SortedMap::new(),
             last_sync_id: 0,
             join: Join::default(),
             digest: None,

@@ -5,10 +5,11 @@ use super::suspicion::Suspicion;
 use super::table::Table;
 use crate::basics::id::Boot;
 use crate::basics::seed::Dice;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -20,15 +21,15 @@ use core::time::Duration;
 pub(super) struct Members {
     pub(super) known: Table<Known>,
     /// The current instance ID of each node ID.
-    names: BTreeMap<NodeId, Boot>,
+    names: SortedMap<NodeId, Boot>,
     /// The live members, in arbitrary order.
     pub(super) live: Vec<Boot>,
     /// The dead and departed members, oldest first.
     pub(super) gone: VecDeque<Boot>,
     /// The tombstones, by node ID.
-    pub(super) tombstones: BTreeMap<NodeId, Member>,
+    pub(super) tombstones: SortedMap<NodeId, Member>,
     /// An index from a tombstone's instance ID to its node ID.
-    tombstone_ids: BTreeMap<Boot, NodeId>,
+    tombstone_ids: SortedMap<Boot, NodeId>,
     /// The node IDs that have a tombstone, oldest first, for eviction.
     tombstone_order: VecDeque<NodeId>,
     /// The number of live members in the `Suspect` state.

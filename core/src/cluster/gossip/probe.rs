@@ -6,8 +6,10 @@ use super::members::{Known, random_index};
 use super::settings::Pace;
 use super::wire::Message;
 use crate::basics::id::{AskId, Boot};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -18,11 +20,11 @@ pub(super) struct Probes {
     /// The shuffled round-robin probe order. Members before index `next` were probed in this pass.
     pub(super) order: Vec<Boot>,
     next: usize,
-    pub(super) active: BTreeMap<Boot, Probe>,
+    pub(super) active: SortedMap<Boot, Probe>,
     /// The unacknowledged direct pings and indirect ping requests, by sequence number.
-    pub(super) pending: BTreeMap<u64, PendingPing>,
+    pub(super) pending: SortedMap<u64, PendingPing>,
     /// The sequence numbers of the pings sent on behalf of other members.
-    pub(super) relays: BTreeSet<u64>,
+    pub(super) relays: SortedSet<u64>,
     /// The members that most recently sent this node a datagram, newest first.
     pub(super) recent_senders: VecDeque<Boot>,
     serial: u64,

@@ -9,9 +9,10 @@ use super::table::Table;
 use super::view::Lag;
 use super::wire::Message;
 use crate::basics::id::Boot;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -23,15 +24,15 @@ pub(super) struct Replicas {
     entries_max: usize,
     pub(super) all: Table<Entry>,
     /// The replicas that are behind and whose missing log entries are being requested.
-    behind: BTreeSet<Boot>,
+    behind: SortedSet<Boot>,
     /// The replicas that are behind but have exhausted their retries. Requests resume when a peer
     /// advertises a higher sequence number for the log again.
-    exhausted: BTreeSet<Boot>,
+    exhausted: SortedSet<Boot>,
     /// The snapshot fetches in progress, by log owner.
-    pub(super) fetches: BTreeMap<Boot, Fetching>,
+    pub(super) fetches: SortedMap<Boot, Fetching>,
     /// The queued snapshot fetches, by log owner. Each value is the node to fetch from and that
     /// node's last sequence number for the log.
-    pub(super) waiting: BTreeMap<Boot, (Boot, u64)>,
+    pub(super) waiting: SortedMap<Boot, (Boot, u64)>,
 }
 
 #[derive(Debug)]
@@ -51,8 +52,8 @@ pub(super) struct Entry {
 impl Default for Replicas {
     fn default() -> Self {
         let entries_max = FetchLimits::ENTRIES;
-        let (behind, exhausted) = (BTreeSet::new(), BTreeSet::new());
-        let (fetches, waiting) = (BTreeMap::new(), BTreeMap::new());
+        let (behind, exhausted) = (SortedSet::new(), SortedSet::new());
+        let (fetches, waiting) = (SortedMap::new(), SortedMap::new());
         Self { entries_max, all: Table::default(), behind, exhausted, fetches, waiting }
     }
 }

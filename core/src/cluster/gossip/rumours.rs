@@ -3,8 +3,9 @@
 use super::member::State;
 use super::wire::Message;
 use crate::basics::id::Boot;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
@@ -17,9 +18,9 @@ type Key = (Boot, Option<Boot>);
 /// suspected node has one update for each node that suspects it.
 #[derive(Default, Debug)]
 pub(super) struct Rumours {
-    pub(super) all: BTreeMap<Key, Rumour>,
+    pub(super) all: SortedMap<Key, Rumour>,
     /// The send order: fewest transmissions first, then newest first.
-    order: BTreeSet<(u64, u64, Key)>,
+    order: SortedSet<(u64, u64, Key)>,
     serial: u64,
 }
 

@@ -7,7 +7,7 @@ use super::fields::Put as _;
 use super::keys::Ring;
 use crate::basics::id::Boot;
 use crate::basics::seed::Seed;
-use alloc::collections::BTreeMap;
+use crate::basics::sorted_map::SortedMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
@@ -148,7 +148,7 @@ fn counter(nonce: &Nonce) -> u64 {
 /// The anti-replay windows of all senders, keyed by nonce prefix.
 #[derive(Default, Debug)]
 pub(super) struct Senders {
-    pub(super) all: BTreeMap<u128, Window>,
+    pub(super) all: SortedMap<u128, Window>,
     /// The number of datagrams decrypted so far, used as a logical clock for LRU eviction.
     opened: u64,
 }

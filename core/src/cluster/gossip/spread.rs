@@ -5,8 +5,8 @@ use super::dispatch::PacketBuilder;
 use super::machine::{Key, Machine};
 use super::wire::{Head, Message, Scope};
 use crate::basics::id::Boot;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 /// The dissemination state of log updates. Membership updates are queued in `Rumours`.
@@ -14,12 +14,12 @@ use alloc::vec::Vec;
 pub(super) struct Spread {
     /// The logs that have entries not yet pushed to peers, each with the sequence number that
     /// precedes those entries.
-    pub(super) unpushed: BTreeMap<Boot, u64>,
+    pub(super) unpushed: SortedMap<Boot, u64>,
     /// The recently changed logs, whose latest sequence numbers (heads) are announced in gossip
     /// rounds.
-    pub(super) heads: BTreeMap<Boot, Announcement>,
+    pub(super) heads: SortedMap<Boot, Announcement>,
     /// The logs that are being announced, ordered from the oldest announcement to the newest.
-    order: BTreeMap<u64, Boot>,
+    order: SortedMap<u64, Boot>,
     serial: u64,
     pushed: Instant,
     /// When local endpoint changes were last committed to this node's log.

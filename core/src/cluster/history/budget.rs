@@ -2,8 +2,9 @@
 //! endpoints by max-min fairness. An owner that stays within its share loses nothing.
 
 use super::Millis;
+use crate::basics::sorted_map::SortedMap;
 use crate::routing::EndpointId;
-use alloc::collections::{BTreeMap, BinaryHeap};
+use alloc::collections::BinaryHeap;
 use alloc::vec::Vec;
 
 /// The space that the history of one endpoint takes.
@@ -27,7 +28,7 @@ impl Usage<'_> {
 #[derive(Default)]
 pub(super) struct Plan {
     /// The capacity for each owner that exceeds its share.
-    pub(super) capacities: BTreeMap<u64, usize>,
+    pub(super) capacities: SortedMap<u64, usize>,
     /// The endpoints whose history exceeds the capacity for its owner.
     pub(super) shortened: Vec<EndpointId>,
     pub(super) evicted: Vec<EndpointId>,

@@ -6,8 +6,8 @@ use super::log::Log;
 use super::notice::{Notice, Progress};
 use super::{Cause, MILLIS_MAX, Millis};
 use crate::basics::id::Boot;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{self, Cursor};
-use alloc::collections::BTreeSet;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -110,8 +110,8 @@ pub(super) fn optional_cause(code: u8) -> Option<Cause> {
 
 impl Log {
     pub(super) fn encode(&self) -> Vec<u8> {
-        let nodes: BTreeSet<_> = self.entries.iter().map(|entry| entry.node).collect();
-        let agents: BTreeSet<_> = self.entries.iter().map(|entry| &*entry.agent).collect();
+        let nodes: SortedSet<_> = self.entries.iter().map(|entry| entry.node).collect();
+        let agents: SortedSet<_> = self.entries.iter().map(|entry| &*entry.agent).collect();
         let (nodes, agents) = (Vec::from_iter(nodes), Vec::from_iter(agents));
         let mut out = Writer::new();
         out.number(self.horizon);

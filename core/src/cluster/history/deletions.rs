@@ -2,8 +2,8 @@
 
 use super::strangers::Series;
 use super::{Agent, Millis};
+use crate::basics::sorted_map::SortedMap;
 use crate::routing::EndpointId;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 /// The latest deletion of a tenant with a certain name.
@@ -19,7 +19,7 @@ pub struct Deletion {
 
 /// The deletions by name.
 #[derive(Default, Debug)]
-pub(super) struct Deletions(BTreeMap<String, Deletion>);
+pub(super) struct Deletions(SortedMap<String, Deletion>);
 
 impl Deletions {
     /// Records a deletion. Returns whether it starts a new epoch.

@@ -5,7 +5,7 @@ use super::nodes::Nodes;
 use super::notice::Notice;
 use super::{Cause, Millis, Outage, millis};
 use crate::basics::id::Boot;
-use alloc::collections::BTreeMap;
+use crate::basics::sorted_map::SortedMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -176,7 +176,7 @@ impl Log {
     /// revision may have been dropped. Such an entry is therefore kept only if the version of its
     /// own node has it, or of the writer if that node is not this one.
     pub(super) fn merge(&mut self, other: &Self, nodes: &Nodes) {
-        let mut theirs: BTreeMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
+        let mut theirs: SortedMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
         self.entries.retain_mut(|entry| match theirs.remove(&entry.key()) {
             Some(other) => {
                 if other.revision > entry.revision {
@@ -194,7 +194,7 @@ impl Log {
 
     /// Returns which changes of this log are missing from `other`, the current record.
     pub(super) fn missing_from(&self, other: &Self, me: Boot) -> Missing {
-        let mut theirs: BTreeMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
+        let mut theirs: SortedMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
         let mut missing = if self.notice > other.notice { Missing::Own } else { Missing::Nothing };
         for entry in &self.entries {
             if theirs.remove(&entry.key()).is_none_or(|other| other.revision < entry.revision) {

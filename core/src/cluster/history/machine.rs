@@ -10,6 +10,8 @@ use super::{Cause, Deletion, Millis, Observation, TunnelChange, Validity, millis
 use crate::basics::id::Boot;
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::seed::Seed;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Timers;
@@ -17,7 +19,7 @@ use crate::basics::wall::Wall;
 use crate::cluster::records::{Kind, Record};
 use crate::interface::event::Event;
 use crate::routing::{AgentState, EndpointId, Place};
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -94,11 +96,11 @@ pub struct History {
     pub(super) store: Store,
     pub(super) nodes: Nodes,
     /// The failures on each node that belong to no endpoint.
-    pub(super) strangers: BTreeMap<Boot, Strangers>,
+    pub(super) strangers: SortedMap<Boot, Strangers>,
     /// The endpoints for which any node has a tunnel.
-    pub(super) online: BTreeSet<EndpointId>,
+    pub(super) online: SortedSet<EndpointId>,
     /// This node's tunnels, from the oldest to the newest.
-    tunnels: BTreeMap<EndpointId, Vec<Tunnel>>,
+    tunnels: SortedMap<EndpointId, Vec<Tunnel>>,
     webhook: Option<Webhook>,
     /// The number of changes that this node has made.
     changes: u64,
@@ -144,9 +146,9 @@ impl History {
         Self {
             store: Store::new(options.retention, options.budget, seed.fork("history").roll()),
             nodes: Nodes::new(me, own),
-            strangers: BTreeMap::new(),
-            online: BTreeSet::new(),
-            tunnels: BTreeMap::new(),
+            strangers: SortedMap::new(),
+            online: SortedSet::new(),
+            tunnels: SortedMap::new(),
             webhook: options.webhook.map(Webhook::new),
             changes: 0,
             timers: Timers::new(),

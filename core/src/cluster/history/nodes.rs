@@ -4,7 +4,7 @@ use super::codec::{Reader, Writer, optional_cause};
 use super::entry::Entry;
 use super::{Cause, Millis};
 use crate::basics::id::Boot;
-use alloc::collections::BTreeMap;
+use crate::basics::sorted_map::SortedMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
@@ -62,14 +62,14 @@ impl Instance {
 pub(super) struct Nodes {
     me: Boot,
     pub(super) own: Instance,
-    others: BTreeMap<Boot, Instance>,
+    others: SortedMap<Boot, Instance>,
     /// The live nodes, and since when each has been suspected.
-    live: BTreeMap<Boot, Option<Millis>>,
+    live: SortedMap<Boot, Option<Millis>>,
 }
 
 impl Nodes {
     pub(super) const fn new(me: Boot, own: Instance) -> Self {
-        Self { me, own, others: BTreeMap::new(), live: BTreeMap::new() }
+        Self { me, own, others: SortedMap::new(), live: SortedMap::new() }
     }
 
     pub(super) fn insert(&mut self, node: Boot, instance: Instance) {

@@ -9,11 +9,12 @@ use super::schedule::Schedule;
 use super::summary::Summary;
 use super::{Millis, millis};
 use crate::basics::seed::{Dice, fnv1a, splitmix64};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::cluster::records::Kind;
 use crate::routing::{EndpointId, TenantFilter};
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -28,7 +29,7 @@ pub(super) struct Now {
 /// The encoded history of each endpoint, including the changes that are not written yet.
 #[derive(Debug)]
 pub(super) struct Store {
-    slots: BTreeMap<EndpointId, Slot>,
+    slots: SortedMap<EndpointId, Slot>,
     pub(super) deletions: Deletions,
     /// The endpoints whose record must be written or shortened. Those without a slot were evicted.
     dirty: Schedule,
@@ -40,7 +41,7 @@ pub(super) struct Store {
     /// The total cost above which histories are shortened or evicted.
     budget: usize,
     /// The space for the closed entries of one endpoint, for the owners that get less than usual.
-    capacities: BTreeMap<u64, usize>,
+    capacities: SortedMap<u64, usize>,
     retention: Millis,
     dice: Dice,
 }
@@ -70,14 +71,14 @@ pub(super) enum Urgency {
 impl Store {
     pub(super) fn new(retention: Duration, budget: usize, dice: Dice) -> Self {
         Self {
-            slots: BTreeMap::new(),
+            slots: SortedMap::new(),
             deletions: Deletions::default(),
             dirty: Schedule::default(),
             next_batch: Instant::ZERO,
             cost: 0,
             swept_cost: 0,
             budget,
-            capacities: BTreeMap::new(),
+            capacities: SortedMap::new(),
             retention: millis(retention),
             dice,
         }
@@ -317,9 +318,8 @@ impl Store {
         expires: Millis,
     ) -> &mut Slot {
         self.cost += cost(endpoint, value.len());
-        let entry = self.slots.entry(endpoint.clone());
-        let slot =
-            entry.and_modify(|slot| self.cost -= cost(endpoint, slot.value.len())).or_default();
+        self.cost -= self.slots.get(endpoint).map_or(0, |slot| cost(endpoint, slot.value.len()));
+        let slot = self.slots.entry(endpoint.clone()).or_default();
         if slot.value != value {
             (slot.summary, slot.excess) = (Summary::of(log), 0);
         }

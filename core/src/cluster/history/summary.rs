@@ -6,8 +6,8 @@ use super::log::Log;
 use super::nodes::Nodes;
 use super::{Cause, Millis};
 use crate::basics::id::Boot;
+use crate::basics::sorted_set::SortedSet;
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use core::net::IpAddr;
 
@@ -45,7 +45,7 @@ impl Summary {
     pub(super) fn of(log: &Log) -> Self {
         let of_kind = |kind| log.entries.iter().filter(move |entry| entry.kind == kind);
         let newest = log.entries.iter().max_by_key(|it| (it.kind == Kind::Tunnel, it.last));
-        let addresses: BTreeSet<_> = of_kind(Kind::Tunnel).map(|it| it.agent.address).collect();
+        let addresses: SortedSet<_> = of_kind(Kind::Tunnel).map(|it| it.agent.address).collect();
         let refusals = of_kind(Kind::Refused).map(|entry| (entry.first, entry.last));
         let open = |entry: &Entry| {
             let Entry { node, kind, last, token, .. } = *entry;

@@ -7,7 +7,8 @@ use super::Millis;
 use super::entry::{Agent, Entry, Kind};
 use super::log::Log;
 use super::nodes::Nodes;
-use alloc::collections::{BTreeMap, BTreeSet};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -26,7 +27,7 @@ impl Log {
         }
         open.sort_unstable_by_key(|entry| (entry.first, entry.key()));
         // An entry pays for its node and its agent unless an earlier entry has them too.
-        let (mut known_nodes, mut known_agents) = (BTreeSet::new(), BTreeSet::new());
+        let (mut known_nodes, mut known_agents) = (SortedSet::new(), SortedSet::new());
         let mut size = |entry: &Entry| {
             let node = if known_nodes.insert(entry.node) { 8 } else { 0 };
             let is_new = known_agents.insert(Arc::clone(&entry.agent));
@@ -69,7 +70,7 @@ fn round_robin<'a, K: Ord>(
     entries: &'a [(Millis, Entry)],
     group: impl Fn(&'a Agent) -> K,
 ) -> Vec<usize> {
-    let (mut counts, mut order) = (BTreeMap::new(), Vec::with_capacity(entries.len()));
+    let (mut counts, mut order) = (SortedMap::new(), Vec::with_capacity(entries.len()));
     for (age, (_, entry)) in entries.iter().enumerate() {
         // Refusals must not displace the entry that explains why the agent left.
         let key = (group(&entry.agent), entry.kind == Kind::Tunnel);

@@ -2,9 +2,10 @@
 
 use super::domain::{Claim, Reach, split_key};
 use super::{Domain, Entry, Registry, epoch, owner};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::cluster::records::{self, NEVER, Record};
 use crate::routing::EndpointId;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -12,11 +13,11 @@ use core::ops::Bound;
 /// The domains and claims, by the keys of their records.
 #[derive(Default, Debug)]
 pub(crate) struct DomainIndex {
-    live: BTreeMap<String, (EndpointId, Option<Claim>)>,
+    live: SortedMap<String, (EndpointId, Option<Claim>)>,
     /// The owner and key of each live entry, and of each deleted claim that cannot be evicted.
-    owned: BTreeSet<(String, String)>,
+    owned: SortedSet<(String, String)>,
     /// The keys whose need for DNS checks may have changed.
-    changed: BTreeSet<String>,
+    changed: SortedSet<String>,
 }
 
 impl DomainIndex {

@@ -3,18 +3,20 @@
 use super::wire::{Page, Request, Summary};
 use crate::basics::backoff::Backoff;
 use crate::basics::id::Boot;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The progress of replication from each peer that advertises records.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
-    peers: BTreeMap<Boot, Peer>,
+    peers: SortedMap<Boot, Peer>,
     /// The peers that may have changes that this node lacks.
-    ahead: BTreeSet<Boot>,
-    in_flight: BTreeMap<Boot, Pull>,
+    ahead: SortedSet<Boot>,
+    in_flight: SortedMap<Boot, Pull>,
     /// This node's latest digests. A peer with one of them has nothing that this node lacks.
     digests: VecDeque<u64>,
     /// When to pull all records again, because some did not fit.
@@ -152,7 +154,7 @@ impl Pulls {
     pub(super) fn start(&mut self, now: Instant, me: Boot) -> Vec<Request> {
         if self.restart_at.take_if(|at| *at <= now).is_some() {
             self.peers.values_mut().for_each(|peer| peer.cursor = 0);
-            self.ahead.extend(self.peers.keys());
+            self.ahead.extend(self.peers.keys().copied());
         }
         let mut candidates = Vec::new();
         self.ahead.retain(|boot| {

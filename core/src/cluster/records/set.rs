@@ -2,8 +2,9 @@
 
 use super::record::{Kind, Record};
 use super::wire::Summary;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::wall::Wall;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::ops::Bound;
 
@@ -11,8 +12,8 @@ use core::ops::Bound;
 #[derive(Debug)]
 pub(super) struct Set {
     /// The records, by the sequence number of their latest change.
-    log: BTreeMap<u64, Record>,
-    kinds: BTreeMap<Kind, Index>,
+    log: SortedMap<u64, Record>,
+    kinds: SortedMap<Kind, Index>,
     summary: Summary,
     share_secrets: bool,
     /// The total cost of one kind above which its expired records are evicted.
@@ -22,8 +23,8 @@ pub(super) struct Set {
 /// The sequence numbers of the records of one kind.
 #[derive(Debug, Default)]
 struct Index {
-    by_key: BTreeMap<Arc<[u8]>, u64>,
-    by_expiry: BTreeSet<(Wall, Arc<[u8]>)>,
+    by_key: SortedMap<Arc<[u8]>, u64>,
+    by_expiry: SortedSet<(Wall, Arc<[u8]>)>,
     cost: usize,
 }
 
@@ -39,7 +40,7 @@ pub(super) enum Merged {
 
 impl Set {
     pub(super) fn new(share_secrets: bool, kind_bytes: usize) -> Self {
-        let (log, kinds) = (BTreeMap::new(), BTreeMap::new());
+        let (log, kinds) = (SortedMap::new(), SortedMap::new());
         Self { log, kinds, summary: Summary::default(), share_secrets, kind_bytes }
     }
 
@@ -64,7 +65,7 @@ impl Set {
     ) -> impl DoubleEndedIterator<Item = &'a Record> + use<'a> {
         let index = self.kinds.get(&kind);
         let range = index.map(|index| index.by_key.range::<[u8], _>((start, Bound::Unbounded)));
-        range.unwrap_or_default().filter_map(|(_, sequence)| self.log.get(sequence))
+        range.into_iter().flatten().filter_map(|(_, sequence)| self.log.get(sequence))
     }
 
     /// Iterates over the records that changed after `sequence`, with their sequence numbers.

@@ -22,11 +22,13 @@ use super::violation::Violation;
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::{Agenda, Timers};
 use crate::protocols::head::Fields;
 use crate::protocols::http1::{Activity, rules};
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::BytesMut;
@@ -60,14 +62,14 @@ pub(super) struct Connection<A> {
     /// Whether a frame or header block has arrived since the timers were last updated.
     pub(super) progress: bool,
     pub(super) sender: Sender,
-    pub(super) streams: BTreeMap<StreamId, Stream>,
+    pub(super) streams: SortedMap<StreamId, Stream>,
     /// The total size of the request heads of a server's open streams.
     pub(super) head_bytes: usize,
     /// The requests in the latest received bytes that were reset as malformed.
     pub(super) violations: Vec<Violation>,
     /// Streams that were reported as canceled but not yet released with an `Abort` input. They
     /// still count toward the stream limit.
-    pub(super) canceled: BTreeSet<StreamId>,
+    pub(super) canceled: SortedSet<StreamId>,
     /// Recently reset streams. Their frames are ignored, because the peer may have sent them before
     /// it received the reset.
     pub(super) ignored: VecDeque<StreamId>,
@@ -117,10 +119,10 @@ impl<A: CommonAction> Connection<A> {
             pending_resets: PendingResets::new(now),
             progress: false,
             sender: Sender::new(),
-            streams: BTreeMap::new(),
+            streams: SortedMap::new(),
             head_bytes: 0,
             violations: Vec::new(),
-            canceled: BTreeSet::new(),
+            canceled: SortedSet::new(),
             ignored: VecDeque::new(),
             last: 0,
             window: WINDOW,
@@ -157,7 +159,8 @@ impl<A: CommonAction> Connection<A> {
         let outgoing = Outgoing::new(self.sender.stream_window);
         let stream = Stream::new(self.clock.now(), incoming, outgoing);
         self.timers.clear(Timer::Idle);
-        self.streams.entry(id).insert_entry(stream).into_mut()
+        self.streams.insert(id, stream);
+        self.streams.get_mut(&id).expect("the stream was just inserted")
     }
 
     /// Emits a stream's buffered body data and trailers, up to the granted flow-control credit.

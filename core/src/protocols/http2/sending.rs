@@ -6,7 +6,8 @@ use super::flow::Outgoing;
 use super::frame::{self, END_HEADERS, END_STREAM, Head, Kind, PAYLOAD_MAX};
 use super::hpack::Encoder;
 use crate::basics::outbox::Outbox;
-use alloc::collections::{BTreeSet, VecDeque};
+use crate::basics::sorted_set::SortedSet;
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use bytes::Buf as _;
 
@@ -28,7 +29,7 @@ pub(super) struct Sender {
     /// The initial send window of a new stream.
     pub(super) stream_window: i64,
     /// The streams that may have data to send.
-    ready: BTreeSet<StreamId>,
+    ready: SortedSet<StreamId>,
     /// The stream that sent most recently, which is the position of the round-robin scheduler.
     pub(super) turn: StreamId,
 }
@@ -136,7 +137,7 @@ impl Sender {
 
     /// Returns the streams with frames that the driver has committed to writing. Those frames may
     /// already have been sent, although the driver has not reported it yet.
-    pub(super) fn sealed(&self) -> BTreeSet<StreamId> {
+    pub(super) fn sealed(&self) -> SortedSet<StreamId> {
         let until = self.bytes_sent + u64::try_from(self.outbox.committed()).unwrap_or_default();
         self.marks.iter().take_while(|mark| mark.at <= until).map(|mark| mark.stream).collect()
     }

@@ -1,9 +1,9 @@
 //! The cumulative counters behind the metrics by endpoint.
 
 use super::{Counts, STEP_SECONDS};
+use crate::basics::sorted_map::SortedMap;
 use crate::routing::EndpointId;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 /// The counters of the endpoints that have a label of their own, and the sum for all others.
@@ -15,7 +15,7 @@ pub(super) struct Labeled {
     /// The maximum number of labels. 0 disables the metrics.
     pub(super) limit: usize,
     /// The last active step and the counters of each labeled endpoint.
-    endpoints: BTreeMap<EndpointId, (u64, Box<Counts>)>,
+    endpoints: SortedMap<EndpointId, (u64, Box<Counts>)>,
     others: Box<Counts>,
 }
 

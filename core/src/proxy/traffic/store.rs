@@ -5,10 +5,12 @@ use super::meter::{INTERVAL_SECONDS, Reading};
 use super::series::Series;
 use super::traces::Traces;
 use super::{Activity, Batch, Counts, STEP_SECONDS, STEPS, Sparse, Trace};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::routing::{EndpointId, Routes, TenantFilter};
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Bound;
@@ -17,7 +19,7 @@ use core::time::Duration;
 /// The time series and traces of a node. Only endpoints with recent traffic have an entry.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
-    endpoints: BTreeMap<EndpointId, Entry>,
+    endpoints: SortedMap<EndpointId, Entry>,
     /// The total size of the series in `endpoints`.
     series_bytes: usize,
     /// The sum for all known endpoints.
@@ -25,9 +27,9 @@ pub(crate) struct Store {
     /// The requests that named no known endpoint.
     unknown: Series,
     /// The endpoints that recently lost their last upstream: the newer and the older generation.
-    departed: [BTreeSet<EndpointId>; 2],
+    departed: [SortedSet<EndpointId>; 2],
     /// When the traffic of each deleted tenant was erased, and whether a new tenant has its name.
-    erased: BTreeMap<String, (Instant, bool)>,
+    erased: SortedMap<String, (Instant, bool)>,
     labeled: Labeled,
     traces: Traces,
     /// The seconds to add to the monotonic clock so that steps start with those of other nodes.
@@ -180,8 +182,10 @@ impl Store {
         let Some((_, after)) = self.cleanup.take_if(|(due, _)| *due <= now) else { return };
         let (step, from) = (self.step(now), after.map_or(Bound::Unbounded, Bound::Excluded));
         let (mut idle, mut last) = (Vec::new(), None);
-        let slice = self.endpoints.range_mut((from, Bound::Unbounded)).take(CLEANUP_ENDPOINTS);
-        for (count, (endpoint, entry)) in (1..).zip(slice) {
+        let slice = self.endpoints.range((from, Bound::Unbounded)).take(CLEANUP_ENDPOINTS);
+        let slice: Vec<_> = slice.map(|(endpoint, _)| endpoint.clone()).collect();
+        for (count, endpoint) in (1..).zip(&slice) {
+            let entry = self.endpoints.get_mut(endpoint).expect("the endpoint was just listed");
             self.series_bytes -= entry.series.size();
             entry.series.expire(step);
             if entry.series.is_empty() && entry.open == 0 {
@@ -271,7 +275,7 @@ impl Store {
 
 impl Entry {
     fn sum<'a>(entries: impl Iterator<Item = &'a Self>) -> Self {
-        let (mut sum, mut steps) = (Self::default(), BTreeMap::<u64, Counts>::new());
+        let (mut sum, mut steps) = (Self::default(), SortedMap::<u64, Counts>::new());
         for entry in entries {
             sum.open = sum.open.saturating_add(entry.open);
             for (step, bytes) in entry.series.steps() {

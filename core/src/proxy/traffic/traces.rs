@@ -5,9 +5,11 @@ use crate::access::auth::invite::contains_invite;
 use crate::access::auth::jwt::contains_jwt;
 use crate::basics::id::Boot;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::{EndpointId, Place};
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::cmp::Reverse;
@@ -64,11 +66,11 @@ pub(crate) struct Path {
 /// longest queue loses its oldest trace, so a failing endpoint cannot displace those of others.
 #[derive(Debug, Default)]
 pub(super) struct Traces {
-    queues: BTreeMap<Key, VecDeque<Trace>>,
+    queues: SortedMap<Key, VecDeque<Trace>>,
     /// The queues in the order of eviction, from last to first.
-    order: BTreeSet<(usize, Reverse<Instant>, Key)>,
+    order: SortedSet<(usize, Reverse<Instant>, Key)>,
     /// The queues by the time of their oldest trace.
-    by_age: BTreeSet<(Instant, Key)>,
+    by_age: SortedSet<(Instant, Key)>,
     len: usize,
 }
 

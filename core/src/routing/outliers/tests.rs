@@ -28,7 +28,7 @@ impl Rig {
     }
 
     fn ranks(&mut self) -> Vec<Rank> {
-        let mut ranks = BTreeMap::new();
+        let mut ranks = SortedMap::new();
         self.outliers.review(self.now, &self.endpoint, &self.group, |_| true, &mut ranks);
         let rank = |one: &Upstream| ranks.get(&one.place).copied().unwrap_or(Rank::Normal);
         let ranks: Vec<Rank> = self.group.iter().map(rank).collect();
@@ -138,7 +138,7 @@ fn failure_histories_are_bounded_and_swept_when_full() {
         let target = Upstream { place: Place::Node(Boot(number)), weight: 1 };
         rig.outliers.record(rig.now, &other, target, Purpose::Regular, Verdict::Failure);
     }
-    assert_eq!(rig.outliers.histories[&other].len(), HISTORIES_MAX);
+    assert_eq!(rig.outliers.histories.get(&other).unwrap().len(), HISTORIES_MAX);
     rig.now = rig.now + SWEEP_INTERVAL;
     assert_eq!((0..50).filter(|_| rig.call(PAUSE, first_fails) == 0).count(), 5);
 }

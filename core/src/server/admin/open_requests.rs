@@ -4,19 +4,19 @@ use super::{Operation, Request, Response};
 use crate::basics::id::{AskId, ConnId, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::proxy::answer::{self, Reply};
 use crate::server::cluster_query::Job;
 use crate::server::shares::Shares;
 use crate::server::status::details::{Details, Render};
 use crate::server::status::{Page, Query, Write};
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 
 /// The connections that wait for a [`Response`], each with its timeout.
 #[derive(Default, Debug)]
 pub(in crate::server) struct OpenRequests {
-    open: BTreeMap<AskId, Open>,
+    open: SortedMap<AskId, Open>,
     opened: u64,
     /// The slots of the tenants, which are separate from those of operators.
     tenants: Shares<String, TENANT_REQUESTS_MAX>,

@@ -1,15 +1,15 @@
 //! The rate limit of each tenant's requests to the API (`spec/scopes.md`).
 
 use super::Request;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::time::Duration;
 
 /// A token bucket for each recently active tenant, stored as the time at which it is full (GCRA).
 #[derive(Default, Debug)]
 pub(in crate::server) struct TenantRates {
-    full: BTreeMap<String, Instant>,
+    full: SortedMap<String, Instant>,
     next_sweep: Instant,
 }
 

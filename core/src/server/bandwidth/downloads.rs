@@ -5,18 +5,18 @@
 use super::scheduler::Scheduler;
 use super::{Context, Released};
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::call::Body;
 use crate::server::message::CallId;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use bytes::BytesMut;
 
 /// The responses that have delayed data.
 #[derive(Debug)]
 pub(super) struct Downloads {
-    calls: BTreeMap<CallId, Download>,
+    calls: SortedMap<CallId, Download>,
     pub(super) scheduler: Scheduler,
 }
 
@@ -33,7 +33,7 @@ struct Download {
 
 impl Downloads {
     pub(super) fn new(workers: u16) -> Self {
-        Self { calls: BTreeMap::new(), scheduler: Scheduler::new(workers) }
+        Self { calls: SortedMap::new(), scheduler: Scheduler::new(workers) }
     }
 
     /// Returns the event if it can pass at once. `limit` returns the call's tenant and its rate.

@@ -7,10 +7,11 @@
 //! delays the following turns.
 
 use super::Context;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::server::message::CallId;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -18,8 +19,8 @@ use core::time::Duration;
 /// The buckets and queues of the recently active tenants.
 #[derive(Default, Debug)]
 pub(super) struct Scheduler {
-    buckets: BTreeMap<Arc<str>, Bucket>,
-    turns: BTreeSet<(Instant, Arc<str>)>,
+    buckets: SortedMap<Arc<str>, Bucket>,
+    turns: SortedSet<(Instant, Arc<str>)>,
     /// The usage that the other workers must learn of.
     pub(super) report: Vec<(Arc<str>, Duration)>,
     last_ticket: u64,
@@ -34,7 +35,7 @@ struct Bucket {
     full: Instant,
     unreported: Duration,
     /// The waiting calls, by ticket.
-    queue: BTreeMap<u64, CallId>,
+    queue: SortedMap<u64, CallId>,
     /// Whether a turn is scheduled or in progress.
     has_turn: bool,
 }

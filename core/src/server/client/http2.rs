@@ -8,6 +8,8 @@ use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::interface::event;
@@ -21,7 +23,7 @@ use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -30,7 +32,7 @@ use alloc::vec::Vec;
 pub(in crate::server) struct Http2Connection {
     http: http2::Machine,
     /// The requests in flight.
-    streams: BTreeMap<StreamId, Exchange>,
+    streams: SortedMap<StreamId, Exchange>,
     /// The requests that have not started because they are waiting for their bodies.
     awaited: AwaitedBodies,
     /// The token of the last finished request, cached because most clients present the same token
@@ -47,7 +49,7 @@ impl Http2Connection {
     pub(super) fn new(client: Client, seed: Seed, begun: &[u8]) -> Self {
         let limits = Arc::clone(&client.settings.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
-        let (streams, awaited) = (BTreeMap::new(), AwaitedBodies::default());
+        let (streams, awaited) = (SortedMap::new(), AwaitedBodies::default());
         let mut new = Self {
             http,
             streams,
@@ -296,7 +298,7 @@ impl Connection for Http2Connection {
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
         self.presented = None;
-        let used: BTreeSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
+        let used: SortedSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
         used.into_iter().collect()
     }
 

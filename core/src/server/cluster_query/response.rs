@@ -2,8 +2,8 @@
 
 use super::{Context, PART_MAX_BYTES};
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::cluster::api::{self, Absence, Envelope, MissingNode};
-use alloc::collections::BTreeMap;
 use alloc::string::{String, ToString as _};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 pub(in crate::server) type Json = (u16, Bytes);
 
 /// The nodes whose part is missing from a result, by name.
-pub(in crate::server) type Missing = BTreeMap<String, Absence>;
+pub(in crate::server) type Missing = SortedMap<String, Absence>;
 
 /// The error response to a query.
 #[derive(Debug)]

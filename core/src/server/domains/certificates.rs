@@ -1,8 +1,8 @@
 //! Whether the cluster can serve HTTPS for a custom domain.
 
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::server::certificates::{AcmeReport, Row};
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -14,7 +14,7 @@ pub(in crate::server) struct Certificates {
     /// `None` if the node has no ACME client.
     report: Option<Arc<AcmeReport>>,
     /// The names that have just received a certificate, and when all nodes should have it.
-    spreading: BTreeMap<String, Instant>,
+    spreading: SortedMap<String, Instant>,
 }
 
 /// The state of the certificate for one name.
@@ -29,7 +29,7 @@ pub(super) enum Coverage<'a> {
 
 impl Certificates {
     pub(super) fn new(has_client: bool) -> Self {
-        Self { report: has_client.then(Arc::default), spreading: BTreeMap::new() }
+        Self { report: has_client.then(Arc::default), spreading: SortedMap::new() }
     }
 
     /// Applies a new report. `is_shared` means that other nodes may still lack its certificates.

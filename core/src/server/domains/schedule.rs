@@ -1,7 +1,8 @@
 //! When each domain is checked, within limits on the rate and concurrency of lookups.
 
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::sync::Arc;
 use core::time::Duration;
@@ -10,12 +11,12 @@ use core::time::Duration;
 /// each group (round robin), so that no backlog delays another tenant's new domain.
 #[derive(Default, Debug)]
 pub(super) struct Schedule {
-    plans: BTreeMap<Key, Plan>,
-    waiting: BTreeSet<(Instant, Key)>,
+    plans: SortedMap<Key, Plan>,
+    waiting: SortedSet<(Instant, Key)>,
     recent: Queue,
     older: Queue,
     /// The running lookups by ID, with their timeouts.
-    running: BTreeMap<u64, (Instant, Owner, Key)>,
+    running: SortedMap<u64, (Instant, Owner, Key)>,
     last_id: u64,
     /// When the rate limit allows a full burst again (generic cell rate algorithm).
     full_at: Instant,
@@ -38,7 +39,7 @@ struct Plan {
 /// Checks that are due.
 #[derive(Default, Debug)]
 struct Queue {
-    checks: BTreeSet<(Owner, Instant, Key)>,
+    checks: SortedSet<(Owner, Instant, Key)>,
     /// The owner of the last check that was started.
     last: Owner,
 }

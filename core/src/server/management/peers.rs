@@ -1,9 +1,9 @@
 //! Which other nodes enforce managed objects, according to gossip (`spec/objects.md`).
 
 use crate::basics::id::Boot;
+use crate::basics::sorted_map::SortedMap;
 use crate::cluster::gossip::{self, directory::Op};
 use crate::routing;
-use alloc::collections::BTreeMap;
 
 /// What a node that enforces managed objects advertises.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -16,7 +16,7 @@ pub(in crate::server) enum Support {
 
 /// The advertisements of the live nodes.
 #[derive(Default, Debug)]
-pub(in crate::server) struct Peers(BTreeMap<Boot, Support>);
+pub(in crate::server) struct Peers(SortedMap<Boot, Support>);
 
 impl Support {
     /// Returns the input that advertises this state.

@@ -4,6 +4,7 @@ use super::peers::Peers;
 use super::{Body, Command, Error, Output, Surroundings};
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Dice, fnv1a};
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::wall::Wall;
 use crate::cluster::api::management::{Change, Common};
 use crate::cluster::management::{Entry, Index, Object, Registry, epoch, grants, owner};
@@ -12,7 +13,6 @@ use crate::interface::host::Port;
 use crate::server::admin::{Caller, Request};
 use crate::server::cluster_query::Parameters;
 use crate::server::domains::Checker;
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -183,8 +183,8 @@ impl<'a> Transaction<'a> {
         }
         let (old, new) = (fields(&entry.object), fields(&object));
         let (action, names) = match (&entry.object, &object) {
-            (_, None) => ("delete", BTreeSet::new()),
-            (None, Some(_)) => self.require_support().map(|()| ("create", BTreeSet::new()))?,
+            (_, None) => ("delete", SortedSet::new()),
+            (None, Some(_)) => self.require_support().map(|()| ("create", SortedSet::new()))?,
             (Some(_), Some(_)) => ("update", old.keys().chain(new.keys()).collect()),
         };
         self.write(key, entry, object, NEVER)?;

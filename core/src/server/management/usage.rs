@@ -2,6 +2,7 @@
 
 use super::{Error, Output, Transaction};
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{narrow, wide};
 use crate::basics::wall::Wall;
 use crate::cluster::api::management::Usage;
@@ -12,7 +13,6 @@ use crate::proxy::answer;
 use crate::proxy::traffic::Totals;
 use crate::server::cluster_query::Parameters;
 use crate::server::status::Paging;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -85,7 +85,7 @@ impl Query {
     }
 
     fn rows(&self, tx: &Transaction<'_>, tenant: &str) -> Vec<Usage> {
-        let mut periods = BTreeMap::<String, Totals>::new();
+        let mut periods = SortedMap::<String, Totals>::new();
         let days = usage::by_day(tx.records, tx.registry(), tenant, (&self.from, &self.to));
         for (date, totals) in days {
             let period = if self.is_monthly { format!("{date:.7}") } else { date };

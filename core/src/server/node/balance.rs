@@ -3,11 +3,13 @@
 
 use crate::basics::id::Boot;
 use crate::basics::seed::Dice;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::directory::weight_of;
 use crate::routing::{Change, Place, Routes, Upstream};
 use crate::server::settings::Rebalance;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -19,7 +21,7 @@ use core::time::Duration;
 pub(super) struct Balance {
     settings: Rebalance,
     own: u64,
-    others: BTreeMap<Boot, u64>,
+    others: SortedMap<Boot, u64>,
     /// The number of tunnels on each worker.
     tunnels: Vec<u64>,
     /// Recent batches of upstreams that were asked to move and may still be moving.
@@ -33,7 +35,7 @@ pub(super) struct Balance {
     /// The high-water mark of the upstreams on the nodes that are far below their share. In a large
     /// cluster, it shows an effect that this node's own count hides, because agents also move here.
     filled: u64,
-    peers: BTreeSet<Boot>,
+    peers: SortedSet<Boot>,
     /// When another node last joined the cluster.
     joined: Option<Instant>,
     next: Option<Instant>,
@@ -69,13 +71,13 @@ impl Balance {
         Self {
             settings,
             own: 0,
-            others: BTreeMap::new(),
+            others: SortedMap::new(),
             tunnels: alloc::vec![0; usize::from(workers)],
             leaving: VecDeque::new(),
             fewest: u64::MAX,
             ineffective: 0,
             filled: 0,
-            peers: BTreeSet::new(),
+            peers: SortedSet::new(),
             joined: None,
             next: None,
             dice,
@@ -117,8 +119,8 @@ impl Balance {
 
     /// Handles a change of the cluster's members. A new node ends a pause, because agents may be
     /// able to reach it.
-    pub(super) fn set_peers(&mut self, now: Instant, peers: BTreeSet<Boot>) {
-        if !peers.is_subset(&self.peers) {
+    pub(super) fn set_peers(&mut self, now: Instant, peers: SortedSet<Boot>) {
+        if !peers.iter().all(|peer| self.peers.contains(peer)) {
             self.joined = Some(now);
             self.next = self.next.map(|next| next.min(now + CHECK_INTERVAL));
             self.reset_progress();

@@ -11,6 +11,7 @@ use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, Machine as Gossip, State};
 use crate::cluster::records::{self, Summary};
@@ -23,7 +24,7 @@ use crate::routing::{
 };
 use crate::server::admin::{RequestId, Response};
 use crate::server::message::{Message, ToWorker};
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
@@ -52,7 +53,7 @@ pub(super) struct Cluster {
     requests: ConnMap<PeerRequest>,
     ids: ConnIds,
     /// The worker and connection on which each pending gossip sync request arrived.
-    sync_requests: BTreeMap<AskId, (WorkerId, ConnId)>,
+    sync_requests: SortedMap<AskId, (WorkerId, ConnId)>,
     asks: u64,
     /// The results of requests to other nodes, waiting to be returned from `pump`.
     pulled: Vec<Event>,
@@ -128,7 +129,7 @@ impl Cluster {
             peers: Peers::new(),
             requests: ConnMap::new(),
             ids: ConnIds::new(Side::Dialed),
-            sync_requests: BTreeMap::new(),
+            sync_requests: SortedMap::new(),
             asks: 0,
             pulled: Vec::new(),
             peers_have_records: false,

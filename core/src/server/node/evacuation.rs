@@ -7,11 +7,12 @@
 use super::balance::local;
 use super::move_pacer::MovePacer;
 use crate::basics::id::Boot;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::event::{Event, Events, StrandedCause};
 use crate::routing::{EndpointId, PeerHealth, Peers, Place, Routes, Upstream};
 use crate::server::settings::Settings;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -19,19 +20,19 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 pub(super) struct Evacuation {
     /// The endpoints that have had a tunnel to this node during the drain.
-    endpoints: BTreeMap<EndpointId, Peak>,
+    endpoints: SortedMap<EndpointId, Peak>,
     /// The endpoints that still depend on this node.
-    dependent: BTreeSet<EndpointId>,
+    dependent: SortedSet<EndpointId>,
     /// The number of endpoints that have stopped depending on this node.
     moved: usize,
     /// The other nodes whose tunnels replace this node's.
-    alive: BTreeSet<Boot>,
+    alive: SortedSet<Boot>,
     /// Whether another node stays. A suspected node counts, because it may only be busy.
     has_destination: bool,
     /// When `dependent` last changed or an endpoint gained a tunnel on another node.
     progress: Instant,
     /// How often the agents of each dependent endpoint have dialed this node since `progress`.
-    returns: BTreeMap<EndpointId, u32>,
+    returns: SortedMap<EndpointId, u32>,
     /// The number of endpoints in `returns` whose agents seem to reach no other node.
     pinned: usize,
     /// The latest end of the wait.
@@ -73,7 +74,7 @@ impl Evacuation {
     pub(super) fn set_peers(&mut self, now: Instant, routes: &Routes, peers: &Peers) {
         self.has_destination = peers.values().any(|peer| peer.standing != PeerHealth::Leaving);
         let alive = peers.iter().filter(|(_, peer)| peer.standing == PeerHealth::Alive);
-        let alive: BTreeSet<_> = alive.map(|(boot, _)| *boot).collect();
+        let alive: SortedSet<_> = alive.map(|(boot, _)| *boot).collect();
         if alive != self.alive {
             self.alive = alive;
             for endpoint in self.endpoints.keys().cloned().collect::<Vec<_>>() {

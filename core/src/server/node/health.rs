@@ -4,13 +4,13 @@
 //! the workers' ejections to operators.
 
 use super::Node;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
 use crate::interface::event::Event;
 use crate::routing::{AgentState, AvailabilityKey, Ejection, EndpointId, Place, Upstream};
 use crate::server::status::details::HealthDetails;
 use crate::server::status::{NodePart, Query};
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
@@ -18,10 +18,10 @@ use core::time::Duration;
 /// The local tunnels that are unavailable, and the targets that workers have ejected.
 #[derive(Default, Debug)]
 pub(super) struct Health {
-    unavailable: BTreeMap<Place, AgentState>,
+    unavailable: SortedMap<Place, AgentState>,
     /// When each ejection expires. A worker renews its ejections while it probes the target, but
     /// reports nothing once it has no more calls for the endpoint.
-    ejected: BTreeMap<(EndpointId, Place), Instant>,
+    ejected: SortedMap<(EndpointId, Place), Instant>,
     /// When expired ejections were last removed.
     pruned: Option<Instant>,
     /// The total number of ejections.

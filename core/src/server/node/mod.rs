@@ -44,6 +44,7 @@ use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::seed::Seed;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::varint::narrow;
 use crate::cluster::gossip;
@@ -55,7 +56,7 @@ use crate::interface::host::{Action, Host, Input};
 use crate::interface::note::Note;
 use crate::routing::{Place, Routes};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 use balance::Balance;
 use clocks::{Clocks, SkewLog};
@@ -95,7 +96,7 @@ pub struct Node {
     /// Calls that are held because an upstream for them may appear soon.
     pending: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
-    suspected: BTreeSet<Place>,
+    suspected: SortedSet<Place>,
     precedence: Precedence,
     health: Health,
     traffic: crate::proxy::traffic::Store,
@@ -152,7 +153,7 @@ impl Node {
             changed: false,
             replies: VecDeque::new(),
             pending: PendingCalls::default(),
-            suspected: BTreeSet::new(),
+            suspected: SortedSet::new(),
             precedence: Precedence::default(),
             health: Health::default(),
             traffic: crate::proxy::traffic::Store::default(),

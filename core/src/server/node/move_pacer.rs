@@ -4,16 +4,17 @@
 //! and no agent gets through. The pacer is a sliding window that grows with each answer, like TCP's
 //! slow start, and settles where a move takes about [`TARGET_DELAY`].
 
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use core::time::Duration;
 
 /// The endpoints whose agents have yet to be asked to move, and the unanswered requests.
 #[derive(Default, Debug)]
 pub(super) struct MovePacer {
-    waiting: BTreeSet<EndpointId>,
-    asked: BTreeSet<EndpointId>,
+    waiting: SortedSet<EndpointId>,
+    asked: SortedSet<EndpointId>,
     /// When each request stops occupying the window, oldest first.
     timeouts: VecDeque<(Instant, EndpointId)>,
     /// When each recent answer stops widening the window, oldest first.
@@ -22,7 +23,7 @@ pub(super) struct MovePacer {
 
 impl MovePacer {
     /// Creates a pacer, unless all `endpoints` can be asked at once.
-    pub(super) fn new(endpoints: &BTreeSet<EndpointId>) -> Option<Self> {
+    pub(super) fn new(endpoints: &SortedSet<EndpointId>) -> Option<Self> {
         (endpoints.len() > WINDOW_MIN)
             .then(|| Self { waiting: endpoints.clone(), ..Self::default() })
     }
@@ -38,7 +39,7 @@ impl MovePacer {
     pub(super) fn next(
         &mut self,
         now: Instant,
-        dependent: &BTreeSet<EndpointId>,
+        dependent: &SortedSet<EndpointId>,
     ) -> Option<EndpointId> {
         while self.answers.pop_front_if(|until| *until <= now).is_some() {}
         while let Some((_, endpoint)) = self.timeouts.pop_front_if(|(until, _)| *until <= now) {

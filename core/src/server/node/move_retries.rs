@@ -4,15 +4,15 @@
 //! for each address that they skipped earlier, which after a rolling restart applies to all of them.
 
 use super::balance::MOVE_TIMEOUT;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 /// The endpoints whose agents were recently asked to move, each with the time at which the request
 /// expires and the number of retries left.
 #[derive(Default, Debug)]
-pub(super) struct MoveRetries(BTreeMap<EndpointId, (Instant, u8)>);
+pub(super) struct MoveRetries(SortedMap<EndpointId, (Instant, u8)>);
 
 impl MoveRetries {
     /// Records that an agent of each of these endpoints was asked to move.

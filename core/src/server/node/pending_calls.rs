@@ -6,12 +6,13 @@
 //! calls immediately.
 
 use super::Node;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::routing::{Change, EndpointId, Failure, Routes};
 use crate::server::message::{PendingCall, ToWorker};
 use crate::server::shares::Shares;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -22,7 +23,7 @@ pub(super) struct PendingCalls {
     calls: VecDeque<HeldCall>,
     shares: Shares<Option<EndpointId>, CALLS_EACH>,
     /// Endpoints that recently lost their last upstream, and when.
-    gone: BTreeMap<EndpointId, Instant>,
+    gone: SortedMap<EndpointId, Instant>,
     /// When expired entries were last removed from the map of endpoints that lost their last
     /// upstream.
     pruned: Option<Instant>,

@@ -4,12 +4,13 @@
 use super::Node;
 use crate::access::endpoints::{Access, EndpointRule, passthrough};
 use crate::basics::id::Boot;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::cluster::gossip;
 use crate::interface::host::Port;
 use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
 use crate::routing::{Change, EndpointId, Place, Routes, Upstream};
 use crate::server::message::{Declaration, ToWorker};
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::vec::Vec;
 
@@ -17,16 +18,16 @@ use alloc::vec::Vec;
 #[derive(Default, Debug)]
 pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
-    tunnels: BTreeMap<Place, (Declaration, Option<AccessReport>)>,
+    tunnels: SortedMap<Place, (Declaration, Option<AccessReport>)>,
     /// The routing keys for which `tunnels` has an upstream.
-    keys: BTreeSet<EndpointId>,
+    keys: SortedSet<EndpointId>,
     /// The directory entries of the other nodes, by shortened routing key.
-    nodes: BTreeMap<(EndpointId, Boot), Protection>,
+    nodes: SortedMap<(EndpointId, Boot), Protection>,
     /// The long routing keys that have targets, by the digests that replace them in entries.
-    long_keys: BTreeMap<EndpointId, EndpointId>,
+    long_keys: SortedMap<EndpointId, EndpointId>,
     /// This node's directory entries.
-    advertised: BTreeMap<EndpointId, Protection>,
-    standby: BTreeMap<EndpointId, BTreeMap<Place, Target>>,
+    advertised: SortedMap<EndpointId, Protection>,
+    standby: SortedMap<EndpointId, SortedMap<Place, Target>>,
 }
 
 /// What a place is in the routes.
@@ -87,8 +88,8 @@ impl Precedence {
     fn other_agents(&self, key: &EndpointId, upstreams: &[Place]) -> AccessReport {
         let key = key.shortened_for(PREFIX);
         let entries = self.nodes.range((key.clone(), Boot(0))..=(key, Boot(u64::MAX)));
-        let mut nodes: BTreeSet<_> = entries.map(|((_, boot), _)| *boot).collect();
-        let mut agents = BTreeSet::new();
+        let mut nodes: SortedSet<_> = entries.map(|((_, boot), _)| *boot).collect();
+        let mut agents = SortedSet::new();
         for place in upstreams {
             match place {
                 Place::Node(boot) => nodes.insert(*boot),
@@ -157,7 +158,7 @@ impl Node {
     /// Updates the agents' reports after the endpoint rules have changed.
     pub(super) fn review_all_endpoints(&mut self) {
         let keys = self.precedence.tunnels.values().map(|(agent, _)| agent.key.clone());
-        for key in keys.collect::<BTreeSet<_>>() {
+        for key in keys.collect::<SortedSet<_>>() {
             self.review_precedence(&key);
         }
     }

@@ -4,13 +4,14 @@
 use super::tenant_quotas::TenantQuotas;
 use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling};
 use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::{Registry, owner_of_key};
 use crate::interface::host::Action;
 use crate::routing::{Change, EndpointId, Place, Routes};
 use crate::server::message::{Message, ToWorker};
 use crate::server::settings::Settings;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -109,7 +110,7 @@ impl Quotas {
         now: Instant,
         routes: &Routes,
         registry: &Registry,
-        suspected: &BTreeSet<Place>,
+        suspected: &SortedSet<Place>,
     ) -> Vec<Action<Message>> {
         let mut rulings = Vec::new();
         for pending in core::mem::take(&mut self.pending) {

@@ -3,10 +3,10 @@
 
 use crate::basics::backoff::Backoff;
 use crate::basics::id::AskId;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::Fault;
 use crate::interface::note::{Missing, Note};
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -18,7 +18,7 @@ use core::time::Duration;
 pub(super) struct Seeds {
     names: Vec<Name>,
     /// The most recent failure for each seed address.
-    failures: BTreeMap<SocketAddr, Missing>,
+    failures: SortedMap<SocketAddr, Missing>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     warning: Option<(Instant, Duration)>,
 }

@@ -2,9 +2,10 @@
 //! (`spec/credentials.md`).
 
 use crate::access::quotas::{Claim, Exceeded, Owner, Quota};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::cluster::management::{TenantLimits, owner_of_key};
 use crate::routing::{Change, EndpointId, Place, Routes};
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 
 /// The routes and the admitted tunnels, counted by owner.
@@ -13,12 +14,12 @@ use alloc::string::String;
 #[derive(Default, Debug)]
 pub(super) struct TenantQuotas {
     /// The targets of each routing key. `None` serves only as the lower bound of a lookup.
-    counted: BTreeSet<(EndpointId, Option<Place>)>,
-    totals: BTreeMap<String, Totals>,
+    counted: SortedSet<(EndpointId, Option<Place>)>,
+    totals: SortedMap<String, Totals>,
     /// The tunnels that count from their handshake until they close, even without a route.
-    reserved: BTreeMap<Place, EndpointId>,
+    reserved: SortedMap<Place, EndpointId>,
     /// The unresponsive tunnels, which do not count.
-    silent: BTreeMap<Place, EndpointId>,
+    silent: SortedMap<Place, EndpointId>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]

@@ -2,13 +2,13 @@
 
 use super::Node;
 use super::peer_request::Purpose;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, State};
 use crate::cluster::management::usage;
 use crate::cluster::records::{Kind, Push, Record};
 use crate::interface::event::Event;
 use crate::proxy::traffic::{Batch, Totals};
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::SocketAddr;
@@ -20,7 +20,7 @@ pub(super) struct Handover {
     /// The records, newest first.
     records: Vec<Record>,
     /// The number of records sent to each node that has a push in flight.
-    sent: BTreeMap<SocketAddr, usize>,
+    sent: SortedMap<SocketAddr, usize>,
     until: Instant,
 }
 

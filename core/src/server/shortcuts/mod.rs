@@ -11,6 +11,7 @@ use super::connection::Admitted;
 use super::settings::Settings;
 use crate::access::quotas::Quota;
 use crate::basics::id::{Boot, ConnId};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::event::Shortcut;
 use crate::interface::host::Port;
@@ -20,7 +21,6 @@ use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutField;
 use crate::routing::{EndpointId, Place};
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use core::time::Duration;
 
 /// A request from a connection to its worker.
@@ -44,20 +44,20 @@ impl From<Action> for super::connection::Action {
 #[derive(Debug, Default)]
 pub(super) struct Shortcuts {
     /// The shortcuts that accept calls.
-    pub(super) open: BTreeMap<ConnId, Shortcut>,
+    pub(super) open: SortedMap<ConnId, Shortcut>,
     /// How many calls each inbound link has forwarded to each tunnel in the current period. The
     /// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
-    relayed: BTreeMap<(ConnId, Place), u32>,
+    relayed: SortedMap<(ConnId, Place), u32>,
     period_end: Option<Instant>,
     /// The agent connections that the worker relays, each with its entry node and endpoint.
-    pub(super) splices: BTreeMap<ConnId, (Boot, EndpointId)>,
+    pub(super) splices: SortedMap<ConnId, (Boot, EndpointId)>,
 }
 
 impl Shortcuts {
     /// Counts one forwarded call for a (link, tunnel) pair, and returns the pair's count.
     pub(super) fn count_relayed(&mut self, now: Instant, pair: (ConnId, Place)) -> u32 {
         if self.period_end.is_none_or(|end| end <= now) {
-            (self.relayed, self.period_end) = (BTreeMap::new(), Some(now + PERIOD));
+            (self.relayed, self.period_end) = (SortedMap::new(), Some(now + PERIOD));
         }
         let calls = self.relayed.entry(pair).or_default();
         *calls = calls.saturating_add(1);

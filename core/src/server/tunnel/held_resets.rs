@@ -3,17 +3,17 @@
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use crate::protocols::rpc::Reset;
 use crate::protocols::tcp::flush_timeout;
 use crate::proxy::call::{Body, Call};
-use alloc::collections::BTreeMap;
 
 /// The resets that a link has not passed to their calls yet, at most one per call.
 #[derive(Debug)]
 pub(super) struct HeldResets {
-    held: BTreeMap<StreamId, Held>,
+    held: SortedMap<StreamId, Held>,
     timers: Agenda<StreamId>,
 }
 
@@ -34,7 +34,7 @@ struct Held {
 
 impl HeldResets {
     pub(super) const fn new() -> Self {
-        Self { held: BTreeMap::new(), timers: Agenda::new() }
+        Self { held: SortedMap::new(), timers: Agenda::new() }
     }
 
     /// Holds the reset if it comes from a TCP client or service, and the other side is still there.

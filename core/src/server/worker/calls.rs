@@ -6,6 +6,7 @@ use crate::access::auth::RevokedName;
 use crate::basics::id::ConnId;
 use crate::basics::outbox::unpin;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{narrow, wide};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, Word};
@@ -15,7 +16,6 @@ use crate::server::check::Decision;
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 impl Worker {
@@ -138,7 +138,7 @@ impl Worker {
     #[cold]
     fn begin_resuming(&mut self, pending: PendingCall, tried: &[Tried], forwarded: bool) {
         let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
-        let tried: BTreeSet<_> = tried.iter().map(|tried| tried.place).collect();
+        let tried: SortedSet<_> = tried.iter().map(|tried| tried.place).collect();
         let places = self.routes.get(&endpoint).iter().map(|upstream| upstream.place);
         let (healthy, others): (Vec<_>, Vec<_>) = places
             .filter(|place| !(tried.contains(place) || forwarded && place.is_remote()))

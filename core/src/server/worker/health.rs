@@ -5,6 +5,7 @@
 
 use super::outcome::{End, Outcome, PATIENCE_MIN, Stage};
 use crate::basics::id::{Boot, ConnId};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Grant;
@@ -16,7 +17,7 @@ use crate::routing::{
 };
 use crate::server::message::{CallId, PendingCall};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -26,7 +27,7 @@ pub(super) struct Health {
     outliers: Outliers,
     early_ends: EarlyEnds,
     /// The attempts under observation, which are those that had a choice of targets.
-    attempts: BTreeMap<Key, Attempt>,
+    attempts: SortedMap<Key, Attempt>,
     /// The connections that have opened within [`LASTING`], and when that period ends for each.
     young: VecDeque<(Instant, Key)>,
 }
@@ -55,9 +56,9 @@ struct Attempt {
 #[derive(Default, Debug)]
 pub(super) struct Ranking {
     /// The targets whose rank is not [`Rank::Normal`].
-    ranks: BTreeMap<Place, Rank>,
+    ranks: SortedMap<Place, Rank>,
     /// The number of available tunnels of the nodes that also have unavailable ones.
-    weights: BTreeMap<Place, u32>,
+    weights: SortedMap<Place, u32>,
     /// The ejected targets that the worker must ping now.
     pub(super) pings: Vec<Place>,
 }
@@ -127,7 +128,7 @@ impl Health {
         } else {
             self.early_ends.review(now, endpoint, &upstreams, &is_healthy, &mut ranking.ranks);
         }
-        for (place, rank) in &mut ranking.ranks {
+        for (place, rank) in ranking.ranks.iter_mut() {
             if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *place) {
                 *rank = Rank::Ejected;
                 ranking.pings.push(*place);

@@ -6,6 +6,7 @@ use crate::access::auth::{EndpointPattern, Grant, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Agent, Cause, Input, Observation, Stranger, TunnelChange};
 use crate::cluster::management::TenantState;
@@ -17,7 +18,6 @@ use crate::routing::{EndpointId, Place};
 use crate::server::connection::{Action, Admitted};
 use crate::server::message::ToNode;
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
@@ -86,7 +86,7 @@ pub(super) struct Refusals {
     /// The verifier's explanation for its next result.
     announced: Option<(Token, Lapsed)>,
     /// The tokens that were refused recently although their signature is valid.
-    lapsed: BTreeMap<Token, Lapsed>,
+    lapsed: SortedMap<Token, Lapsed>,
     attributed: Limiter,
     strangers: Limiter,
 }
@@ -136,7 +136,7 @@ impl Refusals {
 struct Limiter {
     until: Instant,
     total: usize,
-    counts: BTreeMap<Owner, usize>,
+    counts: SortedMap<Owner, usize>,
 }
 
 impl Limiter {

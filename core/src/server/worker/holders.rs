@@ -4,9 +4,10 @@
 use crate::access::auth::{Grant, Revocation, Revoked, RevokedName};
 use crate::basics::id::ConnId;
 use crate::basics::seed::fnv1a;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::cluster::management::{grants, owner};
 use crate::routing::EndpointId;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 /// The connections that hold verified tokens, by the names under which the tokens can be revoked.
@@ -15,8 +16,8 @@ use alloc::vec::Vec;
 #[derive(Debug, Default)]
 pub(super) struct Holders {
     /// The connection is always `Some`. `None` serves as the lower bound of a lookup.
-    by_key: BTreeSet<(Key, Option<ConnId>)>,
-    by_conn: BTreeMap<ConnId, Vec<Key>>,
+    by_key: SortedSet<(Key, Option<ConnId>)>,
+    by_conn: SortedMap<ConnId, Vec<Key>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -108,18 +109,18 @@ impl Holders {
     }
 
     /// Returns the connections that `revocation` may affect.
-    pub(super) fn find(&self, revocation: &Revocation) -> BTreeSet<ConnId> {
+    pub(super) fn find(&self, revocation: &Revocation) -> SortedSet<ConnId> {
         let wildcard = (revocation.of == Revoked::Endpoint).then_some(Key::AnyEndpoint);
         let keys = [Key::name(&revocation.name), Key::Any].into_iter().chain(wildcard);
         self.with_any(keys)
     }
 
     /// Returns the connections that the suspension or deletion of a tenant may affect.
-    pub(super) fn of_tenant(&self, name: &str) -> BTreeSet<ConnId> {
+    pub(super) fn of_tenant(&self, name: &str) -> SortedSet<ConnId> {
         self.with_any([Key::owner(name), Key::AnyOwner, Key::Any].into_iter())
     }
 
-    fn with_any(&self, keys: impl Iterator<Item = Key>) -> BTreeSet<ConnId> {
+    fn with_any(&self, keys: impl Iterator<Item = Key>) -> SortedSet<ConnId> {
         let with = |key| self.by_key.range((key, None)..).take_while(move |found| found.0 == key);
         keys.flat_map(with).filter_map(|found| found.1).collect()
     }
@@ -147,10 +148,10 @@ mod tests {
         for number in 0..100 {
             holders.set_tunnel(tunnel, &"a".parse().unwrap(), &grant(number));
         }
-        assert_eq!(holders.find(&revocation("98")), [].into());
-        assert_eq!(holders.find(&revocation("99")), [tunnel].into());
+        assert_eq!(Vec::from_iter(holders.find(&revocation("98"))), []);
+        assert_eq!(Vec::from_iter(holders.find(&revocation("99"))), [tunnel]);
         (0..100).for_each(|number| holders.add_client(client, &grant(number)));
-        assert_eq!(holders.find(&revocation("98")), [client].into());
+        assert_eq!(Vec::from_iter(holders.find(&revocation("98"))), [client]);
         assert!(holders.by_key.len() < 2 * KEYS_MAX);
         holders.remove(tunnel);
         holders.remove(client);

@@ -6,6 +6,8 @@ use crate::basics::id::{Boot, ConnId};
 use crate::basics::limits::Limits;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Wire};
 use crate::interface::note::{Note, Why};
@@ -16,7 +18,6 @@ use crate::server::message::{CallId, ToNode};
 use crate::server::tally::LinkState;
 use crate::server::tunnel::outbound::OutboundLink;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -28,13 +29,13 @@ use core::time::Duration;
 pub(super) struct Links {
     peers: Arc<Peers>,
     /// The links to each node that are up or still opening, oldest first. No list is empty.
-    open: BTreeMap<Boot, Vec<ConnId>>,
+    open: SortedMap<Boot, Vec<ConnId>>,
     /// The backoff state of nodes to which a link failed. Contains only current peers.
-    avoided: BTreeMap<Boot, Avoided>,
+    avoided: SortedMap<Boot, Avoided>,
     /// Nodes whose outage has been logged, by this worker or by the worker that noticed it first.
-    outages: BTreeSet<Boot>,
+    outages: SortedSet<Boot>,
     /// Nodes that have announced on this worker's link that they are draining.
-    leaving: BTreeSet<Boot>,
+    leaving: SortedSet<Boot>,
 }
 
 /// The backoff state of a node whose link has failed.

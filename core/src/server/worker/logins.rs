@@ -8,6 +8,8 @@ use crate::access::login::Identity;
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::basics::seed::{Dice, Seed};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::server::check::{Decision, LoginStep};
 use crate::server::login::flow::{Attempt, Flow, Outcome};
@@ -18,7 +20,6 @@ use crate::server::message::ToDriver;
 use crate::server::shares::Shares;
 use crate::server::snapshot::Snapshot;
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
@@ -30,9 +31,9 @@ pub(super) struct Logins {
     /// The revocations of subjects and endpoints.
     revocations: Index,
     /// The connections that have presented a session.
-    pub(super) holders: BTreeSet<ConnId>,
+    pub(super) holders: SortedSet<ConnId>,
     /// The callbacks that wait for the provider. IDs increase, so the first one times out first.
-    pending: BTreeMap<u64, Pending>,
+    pending: SortedMap<u64, Pending>,
     last_id: u64,
     shares: Shares<Option<Owner>, PENDING_EACH>,
 }
@@ -50,8 +51,8 @@ impl Logins {
         Self {
             rng: seed.fork("login").roll(),
             revocations: Index::default(),
-            holders: BTreeSet::new(),
-            pending: BTreeMap::new(),
+            holders: SortedSet::new(),
+            pending: SortedMap::new(),
             last_id: 0,
             shares: Shares::default(),
         }

@@ -46,6 +46,8 @@ use crate::basics::id::{ConnId, ConnIds, ConnMap, Side, WorkerId};
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::outbox::Outbox;
 use crate::basics::seed::{Dice, Seed};
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
 use crate::basics::wall::Wall;
@@ -58,7 +60,7 @@ use crate::proxy::call::Remainder;
 use crate::proxy::traffic::Meter;
 use crate::routing::{EndpointId, Loads, Place, Routes};
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -93,7 +95,7 @@ pub struct Worker {
     dialed: ConnIds,
     loads: Loads,
     /// The request bodies that are still being forwarded after their clients have finished.
-    remainders: BTreeMap<CallId, Box<Remainder>>,
+    remainders: SortedMap<CallId, Box<Remainder>>,
     health: Health,
     pings: Pings,
     /// Whether the control plane keeps a history.
@@ -101,9 +103,9 @@ pub struct Worker {
     history: history::Refusals,
     shortcuts: Shortcuts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
-    serving: BTreeMap<(EndpointId, u64), ConnId>,
+    serving: SortedMap<(EndpointId, u64), ConnId>,
     /// The tunnels that have outlived a heartbeat timeout.
-    retired: BTreeSet<ConnId>,
+    retired: SortedSet<ConnId>,
     agenda: Agenda<ConnId>,
     /// Client and admin connections that need to be polled.
     touched: VecDeque<ConnId>,
@@ -165,14 +167,14 @@ impl Worker {
             links: Links::default(),
             dialed: ConnIds::new(Side::Dialed),
             loads: Loads::new(),
-            remainders: BTreeMap::new(),
+            remainders: SortedMap::new(),
             health: Health::default(),
             pings: Pings::default(),
             has_history: assembly.history.is_some(),
             history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
-            serving: BTreeMap::new(),
-            retired: BTreeSet::new(),
+            serving: SortedMap::new(),
+            retired: SortedSet::new(),
             agenda: Agenda::new(),
             touched: VecDeque::new(),
             touched_tunnels: VecDeque::new(),

@@ -2,11 +2,11 @@
 
 use crate::access::quotas::Quota;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::interface::note::Note;
-use alloc::collections::BTreeMap;
 use alloc::string::String;
 use core::time::Duration;
 
@@ -14,9 +14,9 @@ use core::time::Duration;
 /// quota.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    ports: BTreeMap<(Port, Reason), Throttle>,
-    rules: BTreeMap<(String, Reason), Throttle>,
-    quotas: BTreeMap<Quota, Throttle>,
+    ports: SortedMap<(Port, Reason), Throttle>,
+    rules: SortedMap<(String, Reason), Throttle>,
+    quotas: SortedMap<Quota, Throttle>,
     suspensions: Throttle,
     /// The start of the current one-second window, and the number of over-quota requests in it.
     exceeding: (Instant, u32),

@@ -6,6 +6,7 @@ use crate::access::auth::index::CLOCK_SKEW;
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_set::SortedSet;
 use crate::cluster::history::Cause;
 use crate::cluster::management::{Registry, grants, owner};
 use crate::interface::host::Port;
@@ -13,7 +14,6 @@ use crate::routing::EndpointId;
 use crate::server::connection::Connection as _;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
-use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -35,7 +35,7 @@ impl Worker {
         let credentials = registry.credentials.changes_since(&before.credentials).into_iter();
         let credentials = credentials.filter(|key| before.credentials.get(key).is_some());
         let credentials: Vec<_> = credentials.filter_map(|key| key.split_once('/')).collect();
-        let names: BTreeSet<_> =
+        let names: SortedSet<_> =
             tenants.iter().map(|it| it.0).chain(credentials.iter().map(|it| it.0)).collect();
         if names.is_empty() {
             return;

@@ -4,11 +4,11 @@ use crate::access::auth::{Grant, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::server::access::Access;
 use crate::server::shares::Shares;
-use alloc::collections::BTreeMap;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -16,9 +16,9 @@ use alloc::vec::Vec;
 #[derive(Debug, Default)]
 pub(super) struct Tokens {
     /// The cache of successfully verified tokens.
-    valid: BTreeMap<(Port, Token), Access>,
+    valid: SortedMap<(Port, Token), Access>,
     /// The tokens being verified.
-    pending: BTreeMap<(Port, Token), Pending>,
+    pending: SortedMap<(Port, Token), Pending>,
     shares: Shares<Share, PENDING_EACH>,
 }
 

@@ -1,12 +1,12 @@
 //! The connected agents of the whole cluster.
 
 use super::{Page, View, api, contains, non_empty};
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::history::entry::{Agent, Kind, TokenTimes};
 use crate::cluster::history::summary::OpenEntry;
 use crate::cluster::history::{Millis, millis};
 use crate::routing::{AgentState, EndpointId};
-use alloc::collections::BTreeSet;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -179,7 +179,7 @@ impl View<'_> {
     fn agent_row(&self, process: &Process<'_>, now: Millis) -> api::Agent {
         let Agent { address, name, version, subject, .. } = process.agent;
         let entries = process.links.iter().map(|(.., entry)| entry);
-        let nodes: BTreeSet<_> = entries.filter_map(|it| self.nodes.name(it.node)).collect();
+        let nodes: SortedSet<_> = entries.filter_map(|it| self.nodes.name(it.node)).collect();
         api::Agent {
             id: format!("{:016x}", process.id),
             name: name.clone(),

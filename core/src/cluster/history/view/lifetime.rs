@@ -1,10 +1,10 @@
 //! Combines the entries of all nodes into the periods of each agent.
 
+use crate::basics::sorted_map::SortedMap;
 use crate::cluster::history::entry::{Entry, Kind};
 use crate::cluster::history::log::Log;
 use crate::cluster::history::nodes::Nodes;
 use crate::cluster::history::{Cause, Millis};
-use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 /// The latest occurrence of an entry.
@@ -115,7 +115,7 @@ fn of_kind<'a, 'b>(periods: &'b [Period<'a>], kind: Kind) -> impl Iterator<Item 
 /// Corrects the cause of each connection that closed abruptly although its agent kept running. The
 /// node that saw it close could not tell that from the death of the agent.
 fn acquit_survivors(spans: &mut [Span<'_>]) {
-    let mut latest: BTreeMap<_, (Millis, Millis)> = BTreeMap::new();
+    let mut latest: SortedMap<_, (Millis, Millis)> = SortedMap::new();
     for span in spans.iter().filter(|span| span.entry.kind == Kind::Tunnel) {
         let (start, until) = latest.entry(span.entry.agent.process()).or_default();
         (*start, *until) = (span.start().max(*start), span.until().max(*until));

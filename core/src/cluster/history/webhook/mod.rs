@@ -16,10 +16,12 @@ use super::store::{Now, Store, Urgency};
 use super::view::{self, Lifetime};
 use super::{Action, Cause, millis};
 use crate::basics::backoff::Backoff;
+use crate::basics::sorted_map::SortedMap;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
 use crate::routing::{EndpointId, TenantFilter};
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::string::String;
 use blake2::{Blake2s256, Digest as _};
 use core::time::Duration;
@@ -64,7 +66,7 @@ pub(super) struct Context<'a> {
     pub(super) now: Now,
     pub(super) store: &'a mut Store,
     pub(super) nodes: &'a Nodes,
-    pub(super) online: &'a BTreeSet<EndpointId>,
+    pub(super) online: &'a SortedSet<EndpointId>,
     pub(super) actions: &'a mut VecDeque<Action>,
 }
 
@@ -74,11 +76,11 @@ pub(super) struct Webhook {
     options: WebhookOptions,
     is_sender: bool,
     /// The endpoints whose state may differ from their latest event.
-    watched: BTreeMap<EndpointId, Watch>,
+    watched: SortedMap<EndpointId, Watch>,
     reviews: Schedule,
     queue: Queue,
     /// The event of each attempt in flight, or `None` for a probe.
-    in_flight: BTreeMap<EndpointId, Option<Notice>>,
+    in_flight: SortedMap<EndpointId, Option<Notice>>,
     /// Whether this node has lost both another node and the receiver. Its own network may be down,
     /// so its events may be false.
     is_cut_off: bool,

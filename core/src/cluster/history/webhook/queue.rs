@@ -1,9 +1,9 @@
 //! The order and pace of the webhook's attempts.
 
 use super::Delivery;
+use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use alloc::collections::BTreeSet;
 use core::cmp::Reverse;
 
 /// The endpoints whose event waits for a free slot.
@@ -12,8 +12,8 @@ use core::cmp::Reverse;
 /// receiver rejects or answers slowly therefore does not delay a new event.
 #[derive(Default, Debug)]
 pub(super) struct Queue {
-    order: BTreeSet<(u32, Reverse<Instant>, EndpointId)>,
-    members: BTreeSet<EndpointId>,
+    order: SortedSet<(u32, Reverse<Instant>, EndpointId)>,
+    members: SortedSet<EndpointId>,
     /// No attempt starts before this time.
     paused_until: Instant,
     /// No retry starts before this time.

@@ -1,13 +1,13 @@
 //! Collects a node's usage, and writes it to the records at a bounded rate.
 
 use super::{Page, RETENTION_MONTHS, prefix};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::basics::wall::Wall;
 use crate::cluster::management::{Registry, epoch, owner_of_key};
 use crate::cluster::records::{self, Kind, WriteError};
 use crate::proxy::traffic::{Batch, Totals};
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
@@ -19,8 +19,8 @@ use core::time::Duration;
 pub(crate) struct Ledger {
     /// Identifies this run of the node in the pages.
     writer: u32,
-    next_round: BTreeMap<Account, Totals>,
-    round: BTreeMap<Account, Totals>,
+    next_round: SortedMap<Account, Totals>,
+    round: SortedMap<Account, Totals>,
     /// The number of writes in each step of the current round.
     step_size: usize,
     next_step: Instant,

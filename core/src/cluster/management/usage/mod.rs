@@ -7,10 +7,10 @@ pub(crate) use ledger::Ledger;
 pub(super) use page::reconcile;
 
 use super::{Registry, epoch};
+use crate::basics::sorted_map::SortedMap;
 use crate::basics::wall::Wall;
 use crate::cluster::records::{self, Kind, Record};
 use crate::proxy::traffic::Totals;
-use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -22,8 +22,8 @@ pub(crate) fn by_day(
     registry: &Registry,
     tenant: &str,
     (from, to): (&str, &str),
-) -> BTreeMap<String, Totals> {
-    let mut days = BTreeMap::<String, Totals>::new();
+) -> SortedMap<String, Totals> {
+    let mut days = SortedMap::<String, Totals>::new();
     let Some(state) = registry.tenant(tenant) else { return days };
     let prefix = prefix(tenant, state.epoch);
     let start = format!("{prefix}{from:.7}");
