@@ -10,7 +10,7 @@
 //!   a word, everything from the first digit on is ignored.
 //! - `yaml`: a file, named by a comment on its first line. Unless it is a list, it must pass `pico
 //!   config check`.
-//! - `rust`: a program, which `cargo test` runs as a doctest of `pico-sim`.
+//! - `rust`: a program, which `cargo test` runs as a doctest of `pico-tests`.
 //! - `toml`, `json`, `python`, `promql`: fragments, which are not checked.
 //! - `console`: a transcript of a situation that takes hours to arise, which is not checked.
 //!
@@ -68,7 +68,7 @@ newcomer() {
   }
 }
 cargo() {
-  if [ "$1 $2 $3" = "run --release --" ]; then pico "${@:4}"; fi
+  if [ "$1 $2" = "run --" ]; then pico "${@:3}"; fi
 }
 "#;
 
