@@ -505,7 +505,7 @@
   replace: "|| contains_invite(\"\")"
   killed-by: { tests: [command::setup::invite::tokio::pasted_invite_works] }
 - name: password-in-a-rejected-target-is-logged
-  file: core/src/proxy/call/record.rs
+  file: core/src/protocols/head/values.rs
   find: "has_authority && target.contains(&b'@')"
   replace: "has_authority && path.contains(&b'@')"
   killed-by: { tests: [server::http2] }
@@ -1641,7 +1641,7 @@
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: objects-merge-by-clock
   file: core/src/server/node/mod.rs
-  find: "records.reconcile = crate::management::reconcile;"
+  find: "records.reconcile = crate::cluster::management::reconcile;"
   replace: "records.reconcile = |_, _| None;"
   killed-by: { tests: [server::management] }
 - name: concurrent-change-lifts-suspension
@@ -1754,7 +1754,7 @@
   file: core/io/src/transport/wire/channel.rs
   find: self.sealed == unsent
   replace: self.sealed > unsent
-  killed-by: { tests: [wire::tls] }
+  killed-by: { tests: [wire::tls, wire::nested_tls] }
 
 # Announcing a close
 - name: refusal-at-a-connection-limit-omits-connection-close
