@@ -33,7 +33,7 @@ pub fn isolated(test: impl FnOnce()) {
     let name = thread.name().expect("the test harness names each thread after its test");
     let output = in_namespace()
         .arg(env::current_exe().expect("the test program has a path"))
-        .args(["--exact", name, "--nocapture"])
+        .args(["--exact", name, "--include-ignored", "--nocapture"])
         .env(IN_PROCESS, "1")
         .env(IN_NAMESPACE, "1")
         .output()
