@@ -7,7 +7,6 @@ use std::path::Path;
 
 /// Collects the sources of `pico server`. Without a named file, they include `pico.yaml` in the
 /// working directory, because a node that ignored the file of `pico init` would accept any agent.
-#[cfg_attr(not(unix), expect(clippy::unnecessary_wraps, reason = "only Unix checks the owner"))]
 pub fn server_sources(matches: &ArgMatches) -> Result<Sources, Refusal> {
     let mut sources = SERVER_KEYS.sources(matches);
     if sources.file.is_some() {
