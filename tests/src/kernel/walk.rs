@@ -129,31 +129,32 @@ pub(super) fn action<L: Debug + 'static>(hash: &mut Hash, action: &Action<L>) {
     }
 }
 
-/// Hashes a message by its `Debug` output, except for large and frequent message types. A node's
-/// message is hashed in its released form, so that renaming a variant does not change traces.
+/// Hashes a node's message in its released form, so that restructuring internal types does not
+/// change traces. Other messages count only by their time, their recipient and their effects.
+#[expect(clippy::wildcard_enum_match_arm, reason = "`Debug` covers all other messages")]
 fn letter<L: Debug + 'static>(hash: &mut Hash, letter: &L) {
     let message = (letter as &dyn Any).downcast_ref::<Message>();
     let released = message.cloned().and_then(Letter::from_message);
-    let letter = released.as_ref().map_or(letter as &dyn Debug, |released| released);
-    match &released {
-        Some(Letter::Ask { to, call, word: Word::Data { bytes, end } }) => {
+    let Some(letter) = released else { return };
+    match &letter {
+        Letter::Ask { to, call, word: Word::Data { bytes, end } } => {
             add(hash, 41, (to, call.worker, call.conn, call.serial, end));
             hash.bytes(bytes);
         }
-        Some(Letter::Answer { call, word: Word::Data { bytes, end } }) => {
+        Letter::Answer { call, word: Word::Data { bytes, end } } => {
             add(hash, 42, (call.worker, call.conn, call.serial, end));
             hash.bytes(bytes);
         }
-        Some(Letter::Routes(routes)) => add(hash, 43, routes.len()),
-        Some(Letter::Answer { word: Word::Reset(reset), .. }) => {
+        Letter::Routes(routes) => add(hash, 43, routes.len()),
+        Letter::Answer { word: Word::Reset(reset), .. } => {
             sometimes!(NotStarted if !reset.started);
             hash.shown(&letter);
         }
-        Some(Letter::Ask { word: Word::Request { .. }, .. } | Letter::Relay { .. }) => {
+        Letter::Ask { word: Word::Request { .. }, .. } | Letter::Relay { .. } => {
             sometimes!(AcrossWorkers);
             hash.shown(&letter);
         }
-        Some(_) | None => hash.shown(&letter),
+        _ => hash.shown(&letter),
     }
 }
 
