@@ -25,7 +25,6 @@ pub mod agent {
     pub use crate::access::endpoints::prefix::PathPrefix;
     pub use crate::access::private_link::PrivateLink;
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client, accept_http};
-    pub use crate::agent::gate::Gate;
     pub use crate::agent::health::options::{HealthCheck, HealthProbe};
     pub use crate::agent::in_process::InProcess;
     pub use crate::agent::machine::Agent;
@@ -44,11 +43,6 @@ pub mod api {
         Absence, Envelope, Error, Identity, MissingNode, Text, history, management, problems,
         traffic,
     };
-}
-
-/// The keys of endpoint rules for login and for requests that need no credentials.
-pub mod authentication {
-    pub use crate::access::endpoints::authentication::{Authentication, configure, uses_login};
 }
 
 /// A node's certificates, and its ACME client.
@@ -124,8 +118,8 @@ pub mod management {
     pub use crate::cluster::management::grants::{CredentialCheck, CredentialError};
     pub use crate::cluster::management::token::{InviteWriter, is_credential};
     pub use crate::cluster::management::{
-        AccessMode, ActiveCredential, ActiveRule, Credential, Domain, Index, Registry, Rule, Scope,
-        Tenant, TenantLimits, TenantState, owner, reconcile, tenant_name,
+        ActiveCredential, Credential, Domain, Index, Registry, Scope, Tenant, TenantLimits,
+        TenantState, owner, reconcile, tenant_name,
     };
     pub use crate::proxy::traffic::Totals;
     pub use crate::server::management::Command;
@@ -137,14 +131,12 @@ pub mod link {
     pub use crate::agent::calls::link::{Presented, strip_response, take_secrets};
 }
 
-/// The values of access rules.
-pub mod rule_values {
-    pub use crate::access::endpoints::values::{add_method, network, path};
-}
-
-/// The endpoint rules that enable TLS passthrough.
-pub mod passthrough {
-    pub use crate::access::endpoints::passthrough::{enable, exact_hosts, is_used, select};
+/// Access rules, as they are written and as they are enforced.
+pub mod rules {
+    pub use crate::access::endpoints::keys::{AccessMode, Invalid, KEYS, Key, RuleKeys};
+    pub use crate::access::endpoints::rule::{Authentication, Rule};
+    pub use crate::access::endpoints::rules::Rules;
+    pub use crate::access::endpoints::values::{network, switch};
 }
 
 /// Hashed passwords, and the messages through which a driver verifies them.

@@ -5,11 +5,10 @@
 use core::time::Duration;
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule, Users};
-use pico_core::internal::authentication::Authentication;
 use pico_core::internal::login::{
     AllowList, Failure, Identity, Keys, Provider, Redemption, Settings,
 };
+use pico_core::internal::rules::{Authentication, Rule};
 use pico_core::routing::PublicUrl;
 
 /// The endpoints with login, each with its list and with the [`USERS`] that the list admits.
@@ -42,19 +41,11 @@ pub fn settings() -> Settings {
 }
 
 /// Iterates over the rules of the [`SITES`].
-pub fn rules() -> impl Iterator<Item = (EndpointRule, Authentication)> {
+pub fn rules() -> impl Iterator<Item = Rule> {
     SITES.into_iter().map(|(endpoint, allow, _)| {
-        let rule = EndpointRule {
-            endpoint: EndpointPattern::parse(endpoint).expect("the name is valid"),
-            access: Access::Basic(Users::default()),
-            methods: Vec::new(),
-            paths: Vec::new(),
-            networks: Vec::new(),
-        };
-        (
-            rule,
-            Authentication { allow: AllowList::parse([allow]).ok(), ..Authentication::default() },
-        )
+        let allow = AllowList::parse([allow]).expect("the entry is valid");
+        let endpoint = EndpointPattern::parse(endpoint).expect("the name is valid");
+        Rule::new(endpoint, Authentication::Login(allow.into()))
     })
 }
 

@@ -4,12 +4,11 @@ use crate::case::{Case, Member, Role, TcpWay};
 use crate::draw::Draw as _;
 use core::net::IpAddr;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{self, EndpointRule, EndpointRules, PathPattern, Users};
+use pico_core::endpoints::{self, EndpointRule, PathPattern, Users};
 use pico_core::internal::passwords::{PasswordCheck, add_user};
-use pico_core::internal::{authentication, passthrough};
+use pico_core::internal::rules::{self, Rules};
 use pico_core::routing::Hosts;
 use pico_core::{Instant, Seed};
-use std::collections::BTreeMap;
 
 /// One version of an endpoint's rule. The default is the same as having no rule.
 #[derive(Clone, Copy, Default, Debug)]
@@ -191,24 +190,18 @@ impl Denial {
 }
 
 /// Returns a version of all rules, as a node would read them from its endpoints file.
-pub fn compile(case: &Case, version: u64) -> EndpointRules {
-    let (mut rules, mut hosts, mut passed) = (Vec::new(), Hosts::default(), Vec::new());
+pub fn compile(case: &Case, version: u64) -> Rules {
+    let (mut rules, mut hosts) = (Vec::new(), Hosts::default());
     for index in (0..case.shape.endpoints).filter(|_| case.shape.has_rules()) {
         let (rule, name) = (Rule::of(case, version, index), format!("endpoint-{index}"));
         if rule.has_domain {
             let id = name.parse().expect("the generated name is valid");
             hosts.add(&host_name(&name, true), &id).expect("each endpoint has its own domain");
         }
-        passed.extend(rule.passthrough.then_some(index));
-        rules.push(rule.compile(&name));
+        rules.push(rules::Rule { passthrough: rule.passthrough, ..rule.compile(&name).into() });
     }
-    let mut logins = BTreeMap::new();
-    for (rule, keys) in crate::login::rules().filter(|_| case.shape.has_login()) {
-        logins.insert(rules.len(), keys);
-        rules.push(rule);
-    }
-    let rules = authentication::configure(EndpointRules::new(rules, hosts), logins);
-    passthrough::enable(rules, passed.into_iter().collect())
+    rules.extend(crate::login::rules().filter(|_| case.shape.has_login()));
+    Rules::new(rules, hosts)
 }
 
 /// Returns an endpoint's custom domain, or else its name below the nodes' domain.

@@ -1,13 +1,12 @@
 //! The listeners of an agent, each of which maps an endpoint to local services.
 
 use super::backends::{Backend, BackendKey, BackendKeys, OUTLIVES};
-use super::gate::Gate;
 use super::io::Io;
 use super::message::ListenerId;
 use super::options::{ListenerOptions, RouteOptions, TcpOptions};
 use super::path_routes::PathRoutes;
 use super::status::Status;
-use crate::access::endpoints::{Access, EndpointRule, PathPattern, Users};
+use crate::access::endpoints::{Authentication, Rule, Users};
 use crate::access::private_link::PrivateLink;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::sorted_map::SortedMap;
@@ -21,8 +20,6 @@ use alloc::boxed::Box;
 use alloc::string::{String, ToString as _};
 use alloc::vec::Vec;
 use core::iter;
-use core::mem::discriminant;
-use http::Method;
 
 /// Identifies a listener within the agent. Unlike a [`ListenerId`], a key is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -97,10 +94,7 @@ pub(super) struct Listener {
     /// The endpoint's first public URL, if one of its services runs in this process.
     pub(super) public_url: Option<String>,
     /// The access rule that the agent enforces for the service, if any.
-    pub(super) rule: Option<Box<EndpointRule>>,
-    pub(super) gate: Option<Box<Gate>>,
-    /// Whether CORS preflights need no credentials.
-    pub(super) cors_preflight: bool,
+    pub(super) rule: Option<Box<Rule>>,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
     /// Whether this public TCP listener has a private successor, and so accepts no connections.
@@ -191,8 +185,6 @@ impl Listeners {
         let is_same_service = listener.backend.name == successor.service_name();
         if is_same_service {
             listener.rule = successor.rule.clone().map(Box::new);
-            listener.gate = successor.gate.clone().map(Box::new);
-            listener.cors_preflight = successor.cors_preflight;
             let is_private = |tcp: Option<TcpOptions>| tcp.is_some_and(|tcp| tcp.private);
             listener.withdrawn = is_private(successor.tcp) && !is_private(listener.tcp);
         }
@@ -254,7 +246,7 @@ impl Listeners {
     pub(super) fn replace_users(&mut self, old: &Users, new: &Users) {
         for key in self.all.keys() {
             if let Some(rule) = &mut self.all.at_mut(key).rule
-                && let Access::Basic(users) = &mut rule.access
+                && let Authentication::Basic(users) = &mut rule.authentication
                 && users.is(old)
             {
                 users.clone_from(new);
@@ -321,8 +313,6 @@ impl Listener {
             tcp,
             withdrawn: false,
             rule: rule.map(Box::new),
-            gate: options.gate.map(Box::new),
-            cors_preflight: options.cors_preflight,
         }
     }
 
@@ -333,34 +323,31 @@ impl Listener {
 
     /// Returns whether this listener's tunnels and calls are valid for `new`.
     fn can_become(&self, new: &Self) -> bool {
+        let open = Rule::new((&self.endpoint).into(), Authentication::Public);
+        let [before, after] = [self, new].map(|it| it.rule.as_deref().unwrap_or(&open));
+        // Any other difference is in a key that cannot be checked again for a call in flight.
+        let mut updated = Rule { cors_preflight: after.cors_preflight, ..before.clone() };
+        // The kind of credentials decides which nodes are usable, and the listener's precedence.
+        if let (Authentication::Login(_), Authentication::Login(_))
+        | (Authentication::Link(_), Authentication::Link(_)) =
+            (&before.authentication, &after.authentication)
+        {
+            updated.authentication.clone_from(&after.authentication);
+        }
+        let is_kept = |part| after.networks.iter().any(|it| it.contains(part));
+        let is_wider = after.networks.is_empty()
+            || !before.networks.is_empty() && before.networks.iter().all(is_kept);
+        // Only TCP calls record their client, to be checked against the new networks.
+        if self.tcp.is_some() || is_wider {
+            updated.networks.clone_from(&after.networks);
+        }
         // A tunnel is registered as either public or private.
         let privacy = |it: &Self| it.tcp.map(|tcp| tcp.private);
-        self.endpoint == new.endpoint
-            && privacy(self) == privacy(new)
-            && self.restrictions() == new.restrictions()
-            // The kind of gate decides which nodes are usable, and the listener's precedence.
-            && self.gate.as_deref().map(discriminant) == new.gate.as_deref().map(discriminant)
-            // Only TCP calls record their client, to be checked against the new networks.
-            && (self.tcp.is_some() || new.allows_clients_of(self))
-    }
-
-    fn allows_clients_of(&self, other: &Self) -> bool {
-        let [own, others] =
-            [self, other].map(|it| it.rule.as_ref().map_or(&[][..], |rule| &rule.networks));
-        own.is_empty()
-            || !others.is_empty()
-                && others.iter().all(|part| own.iter().any(|it| it.contains(part)))
-    }
-
-    /// Returns the parts of the access rule that cannot be checked again for a call in flight.
-    fn restrictions(&self) -> (&Access, &[Method], &[PathPattern]) {
-        match &self.rule {
-            Some(rule) => (&rule.access, &rule.methods, &rule.paths),
-            None => (&Access::Public, &[], &[]),
-        }
+        self.endpoint == new.endpoint && privacy(self) == privacy(new) && updated == *after
     }
 
     pub(super) fn link(&self) -> Option<&PrivateLink> {
-        if let Some(Gate::Link(link)) = self.gate.as_deref() { Some(link) } else { None }
+        let authentication = &self.rule.as_ref()?.authentication;
+        if let Authentication::Link(link) = authentication { Some(link) } else { None }
     }
 }

@@ -16,7 +16,6 @@
 
 use super::backends::Backend;
 use super::calls::{CallId, Callers, Calls, replay};
-use super::gate::Gate;
 use super::handovers::Handovers;
 use super::health::{self, Health};
 use super::io::{Change, Connection, Io, Timer};
@@ -31,6 +30,7 @@ use super::shortcuts::Shortcuts;
 use super::status::Status;
 use super::tunnels::{Slot, Tunnels};
 use super::uplinks::{UplinkEvent, Uplinks};
+use crate::access::endpoints::Rule;
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine;
@@ -214,7 +214,7 @@ impl Agent {
     fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
         for old in self.handovers.predecessors(id).collect::<Vec<_>>() {
             self.adopt_rule(old, &options);
-            self.apply_gate(old, options.gate.as_ref());
+            self.apply_rule(old, options.rule.as_ref());
         }
         // An offline listener starts over, because the server may have rejected it for good.
         if let Some(key) = self.listeners.key_of(id)
@@ -225,7 +225,7 @@ impl Agent {
         {
             self.set_routes(key, &options.routes);
             self.tunnels.update(&mut self.io, key, self.listeners.get(key));
-            self.apply_gate(key, options.gate.as_ref());
+            self.apply_rule(key, options.rule.as_ref());
             let check = options.health_check.filter(|_| options.in_process.is_none());
             self.check(|health, cx| health.update(cx, key, check));
             for call in self.calls.denied_by(key, self.listeners.get(key)) {
@@ -235,7 +235,7 @@ impl Agent {
         }
         if let Some(old) = self.listeners.release_id(id) {
             self.adopt_rule(old, &options);
-            self.apply_gate(old, options.gate.as_ref());
+            self.apply_rule(old, options.rule.as_ref());
             self.tunnels.supersede(old);
             self.handovers.begin(&mut self.io, old, id);
         }
@@ -273,25 +273,25 @@ impl Agent {
         }
     }
 
-    /// Follows the reload of a listener, whose configuration now has `gate`.
-    fn apply_gate(&mut self, key: ListenerKey, gate: Option<&Gate>) {
+    /// Follows the reload of a listener, whose configuration now has `rule`.
+    fn apply_rule(&mut self, key: ListenerKey, rule: Option<&Rule>) {
         self.links.track(&mut self.io, key, self.listeners.get(key));
-        if let Some(gate) = gate {
-            self.abort_barred(key, gate);
+        if let Some(rule) = rule {
+            self.abort_barred(key, rule);
         }
     }
 
-    /// Aborts the calls of a listener that `gate` does not admit, such as open WebSockets.
-    fn abort_barred(&mut self, key: ListenerKey, gate: &Gate) {
-        for call in self.calls.barred_by(key, gate, self.io.wall()) {
+    /// Aborts the calls of a listener that `rule` does not admit, such as open WebSockets.
+    fn abort_barred(&mut self, key: ListenerKey, rule: &Rule) {
+        for call in self.calls.barred_by(key, rule, self.io.wall()) {
             self.serve(|services, cx| services.abort(cx, call, Reason::Forbidden));
         }
     }
 
     fn expire_links(&mut self) {
         for key in self.links.check(&mut self.io) {
-            if let Some(gate) = self.listeners.get(key).gate.clone() {
-                self.abort_barred(key, &gate);
+            if let Some(rule) = self.listeners.get(key).rule.clone() {
+                self.abort_barred(key, &rule);
             }
             self.tunnels.report_link_expiry(&mut self.io, key);
         }

@@ -18,7 +18,6 @@ pub(crate) mod calls;
 pub(crate) mod capture;
 mod drain_timeout;
 pub(crate) mod forward;
-pub(crate) mod gate;
 mod handovers;
 pub(crate) mod health;
 pub(crate) mod in_process;

@@ -1,7 +1,6 @@
 //! The configuration of an agent and its listeners.
 
 use super::capture::CaptureOptions;
-use super::gate::Gate;
 use super::health::options::HealthCheck;
 use super::in_process::InProcess;
 use super::message::Token;
@@ -9,7 +8,7 @@ use super::settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, check_address,
     service_name,
 };
-use crate::access::endpoints::EndpointRule;
+use crate::access::endpoints::Rule;
 use crate::access::endpoints::prefix::PathPrefix;
 use crate::basics::id::WorkerId;
 use crate::interface::host::Wire;
@@ -154,11 +153,7 @@ pub struct ListenerOptions {
     /// transport, and otherwise [`Protocol::Http1`].
     pub protocol: Option<Protocol>,
     /// An access rule, which can only restrict what the node allows.
-    pub rule: Option<EndpointRule>,
-    /// A private link or a login that clients need in addition to passing `rule`.
-    pub gate: Option<Gate>,
-    /// Whether CORS preflights need no credentials.
-    pub cors_preflight: bool,
+    pub rule: Option<Rule>,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint. The options above that concern
     /// only HTTP then have no effect, except that a rule with any of them rejects every connection.
     pub tcp: Option<TcpOptions>,
@@ -227,8 +222,6 @@ impl ListenerOptions {
             wire: Wire::Plain,
             protocol: None,
             rule: None,
-            gate: None,
-            cors_preflight: false,
             health_check: None,
             tcp: None,
             forwarded_host: ForwardedHost::Public,

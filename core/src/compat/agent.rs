@@ -139,7 +139,7 @@ impl From<Settings> for Options {
             host_header: listener.host_header,
             wire: wires.next().unwrap_or(Wire::Plain),
             protocol: protocols.next(),
-            rule: rules.next().flatten(),
+            rule: rules.next().flatten().map(Into::into),
             ..ListenerOptions::new(listener.endpoint, listener.service)
         });
         Self {

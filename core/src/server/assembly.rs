@@ -103,8 +103,8 @@ impl Assembly {
     pub(super) fn snapshot(&self) -> Arc<Snapshot> {
         let is_pending = self.has_stored_objects();
         Arc::new(Snapshot {
-            rules: Arc::clone(&self.settings.endpoints),
-            file_rules: Arc::clone(&self.settings.endpoints),
+            rules: self.settings.endpoints.rules(),
+            file_rules: self.settings.endpoints.rules(),
             registry: Arc::new(Registry { is_pending, ..Registry::default() }),
             challenges: None,
             certificate_files: Arc::clone(&self.certificate_files),

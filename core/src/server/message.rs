@@ -7,7 +7,7 @@ use super::domains::{Answer, Lookup};
 use super::snapshot::Snapshot;
 use crate::access::auth::index::Update;
 use crate::access::auth::{Grant, Revocation, RevokedName, Token};
-use crate::access::endpoints::EndpointRules;
+use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::access::login::Identity;
 use crate::access::quotas::{Ruling, Usage};
@@ -167,7 +167,7 @@ pub enum ToNode {
     /// From the verifier: the issuers that the token rules name.
     TrustedIssuers(BTreeSet<RevokedName>),
     /// The new endpoint rules for the proxy port.
-    Rules(Arc<EndpointRules>),
+    Rules(Arc<Rules>),
     /// The digest of what a configuration key has loaded, or `None` if it has loaded nothing.
     Digest(String, Option<String>),
     /// The new template of the error pages.

@@ -1,7 +1,7 @@
 //! The part of a node's configuration that can change at run time.
 
 use super::certificates::Row;
-use crate::access::endpoints::EndpointRules;
+use crate::access::endpoints::Rules;
 use crate::cluster::challenges::HttpChallenges;
 use crate::cluster::management::{Registry, owner};
 use crate::proxy::error_page::ErrorPage;
@@ -17,9 +17,9 @@ use alloc::vec::Vec;
 #[non_exhaustive]
 pub struct Snapshot {
     /// The endpoint rules for the proxy port: those of the file, and then those of the registry.
-    pub rules: Arc<EndpointRules>,
+    pub rules: Arc<Rules>,
     /// The rules of the endpoints file alone.
-    pub file_rules: Arc<EndpointRules>,
+    pub file_rules: Arc<Rules>,
     /// The tenants, credentials, rules and domains of the management API.
     pub registry: Arc<Registry>,
     /// The names with automatic certificates and their pending HTTP challenges, if the node has an
@@ -34,7 +34,7 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
-    pub(super) fn set_file_rules(&mut self, rules: Arc<EndpointRules>) {
+    pub(super) fn set_file_rules(&mut self, rules: Arc<Rules>) {
         self.file_rules = rules;
         self.combine_rules();
     }

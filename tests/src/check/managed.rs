@@ -8,8 +8,8 @@ use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
 use http::Method;
 use pico_core::Instant;
-use pico_core::endpoints::Access;
 use pico_core::internal::management::Registry;
+use pico_core::internal::rules::Authentication;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Compares each node's objects with their earlier states, and with the vendor's confirmations.
@@ -77,8 +77,8 @@ impl Seen {
 }
 
 fn admits_both_users(registry: &Registry, key: &str) -> bool {
-    let access = registry.rules.get(key).map(|it| &it.rule.access);
-    matches!(access, Some(Access::Basic(users)) if users.len() == 2)
+    let access = registry.rules.get(key).map(|it| &it.authentication);
+    matches!(access, Some(Authentication::Basic(users)) if users.len() == 2)
 }
 
 fn confirmed(run: &Run) -> impl Iterator<Item = &Query> {

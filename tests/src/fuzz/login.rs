@@ -4,11 +4,10 @@
 //! the ticket and the session of a real login, which the fuzzer could not guess.
 
 use crate::login::{self, DOMAIN, PROVIDER};
-use pico_core::endpoints::EndpointRules;
 use pico_core::head::RequestHead;
 use pico_core::host::{Action, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::authentication::configure;
+use pico_core::internal::rules::Rules;
 use pico_core::internal::server::{Assembly, Message, ToDriver, ToNode, Worker};
 use pico_core::routing::Hosts;
 use pico_core::server::Settings;
@@ -58,9 +57,7 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        let (rules, keys): (Vec<_>, Vec<_>) = login::rules().unzip();
-        let rules = EndpointRules::new(rules, Hosts::default());
-        let endpoints = Arc::new(configure(rules, keys.into_iter().enumerate().collect()));
+        let endpoints = Arc::new(Rules::new(login::rules().collect(), Hosts::default()).into());
         let settings =
             Settings { endpoints, public_url: login::public_url(), ..Settings::default() };
         let mut assembly = Assembly::bare(1, Arc::new(settings));

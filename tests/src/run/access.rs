@@ -80,7 +80,7 @@ impl Run {
         let shape = &self.case.shape;
         let clients = shape.hosts().into_iter().filter(|host| host.role == Role::Client);
         Settings {
-            endpoints: Arc::new(rules::compile(&self.case, self.rules_version(member))),
+            endpoints: Arc::new(rules::compile(&self.case, self.rules_version(member)).into()),
             quotas: Quotas { most: shape.quota_limits().collect(), workers: shape.workers },
             trusted_proxies: clients
                 .filter(|_| shape.proxy_protocol)

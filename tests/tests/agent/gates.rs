@@ -7,9 +7,10 @@ use pico_core::event::Event;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
-use pico_core::internal::agent::{Gate, ListenerId, Message, Options, PrivateLink};
+use pico_core::internal::agent::{ListenerId, Message, Options, PrivateLink};
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::internal::login::AllowList;
+use pico_core::internal::rules::{Authentication, Rule};
 use pico_core::note::Note;
 use pico_core::rpc::{self, Word};
 use pico_core::{Reason, Wall};
@@ -44,28 +45,31 @@ struct Exchange {
     body: String,
 }
 
-fn options(gate: Option<Gate>) -> Options {
+fn options(authentication: Option<Authentication>) -> Options {
     let mut options = settings(&["a"]);
     (options.log_requests, options.log_queries, options.report_access) = (true, true, true);
     let (worker, port) = (WorkerId(0), Inspector::PORT);
     options.capture = Some(CaptureOptions { worker, port, body_bytes: 64, batch_bytes: 1 << 20 });
-    options.listeners[0].gate = gate;
+    let endpoint = (&options.listeners[0].endpoint).into();
+    options.listeners[0].rule = authentication.map(|it| Rule::new(endpoint, it));
     options
 }
 
 fn private() -> Options {
     let mut random = [0; 32];
     random[16..].fill(0xff);
-    options(Some(Gate::Link(PrivateLink::new(&random, Wall::from_unix(START + LIFETIME)))))
+    options(Some(Authentication::Link(
+        PrivateLink::new(&random, Wall::from_unix(START + LIFETIME)).into(),
+    )))
 }
 
 fn allowing(entries: &[&str]) -> Options {
-    options(Some(Gate::Login(AllowList::parse(entries.iter().copied()).unwrap())))
+    options(Some(Authentication::Login(AllowList::parse(entries.iter().copied()).unwrap().into())))
 }
 
 fn with_password() -> Options {
     let mut options = options(None);
-    options.listeners[0].rule = Some(rule("a", "ann:sesame"));
+    options.listeners[0].rule = Some(rule("a", "ann:sesame").into());
     options
 }
 
@@ -293,7 +297,7 @@ fn sibling_host_cannot_use_the_cookie_for_websockets_or_unsafe_requests() {
     assert_eq!(site.finish(stream, OK).head.status, 403);
 
     let mut options = private();
-    options.listeners[0].cors_preflight = true;
+    options.listeners[0].rule.as_mut().unwrap().cors_preflight = true;
     site.reload(options);
     for (kind, status) in [("application/json", 200), ("text/plain;application/json", 403)] {
         let kind = format!("Content-Type: {kind}");
@@ -325,11 +329,9 @@ fn expiry_closes_websockets_also_after_sleep() {
 #[test]
 fn link_is_exempt_from_paths_but_not_from_networks() {
     let mut options = private();
-    let mut limits = rule("a", "unused:unused");
-    limits.access = pico_core::endpoints::Access::Public;
-    limits.paths = vec![pico_core::internal::rule_values::path("/docs/*").unwrap()];
+    let limits = options.listeners[0].rule.as_mut().unwrap();
+    limits.paths = vec![pico_core::endpoints::PathPattern::parse("/docs/*").unwrap()];
     limits.networks = vec!["192.0.2.0/24".parse().unwrap()];
-    options.listeners[0].rule = Some(limits);
     let mut site = Site::start(options);
     let (near, far) = ("X-Forwarded-For: 192.0.2.1", "X-Forwarded-For: 198.51.100.1");
     assert_eq!(site.ask("GET", LINK, &[far]).head.status, 403);
@@ -418,7 +420,7 @@ fn preflight_passes_on_request_and_reveals_only_cors_headers() {
     for mut options in [private(), allowing(&["user:1"]), with_password()] {
         let refused = Site::start(options.clone()).status("OPTIONS", &PREFLIGHT);
         assert_ne!(refused, 200);
-        options.listeners[0].cors_preflight = true;
+        options.listeners[0].rule.as_mut().unwrap().cors_preflight = true;
         let mut site = Site::start(options);
         let [origin, method] = PREFLIGHT;
         assert_eq!(site.status("GET", &PREFLIGHT), refused);
@@ -450,7 +452,7 @@ fn preflight_passes_on_request_and_reveals_only_cors_headers() {
 #[test]
 fn preflight_is_checked_as_the_method_that_it_announces() {
     let mut options = with_password();
-    options.listeners[0].cors_preflight = true;
+    options.listeners[0].rule.as_mut().unwrap().cors_preflight = true;
     options.listeners[0].rule.as_mut().unwrap().methods = vec![http::Method::PUT];
     let mut site = Site::start(options);
     assert_eq!(site.status("OPTIONS", &PREFLIGHT), 200);

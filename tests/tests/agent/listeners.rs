@@ -179,13 +179,16 @@ fn a_new_rule_for_the_same_service_applies_before_the_handover() {
             replace(&mut rig, 0, options("a", "127.0.0.3"));
         }
         let mut new = options("a", host);
-        new.rule = Some(EndpointRule {
-            endpoint: EndpointPattern::from(&new.endpoint),
-            access: Access::Public,
-            methods: vec![http::Method::PUT],
-            paths: Vec::new(),
-            networks: Vec::new(),
-        });
+        new.rule = Some(
+            EndpointRule {
+                endpoint: EndpointPattern::from(&new.endpoint),
+                access: Access::Public,
+                methods: vec![http::Method::PUT],
+                paths: Vec::new(),
+                networks: Vec::new(),
+            }
+            .into(),
+        );
         replace(&mut rig, 0, new);
         let stream = old.call(&mut rig, "GET", &[], true);
         assert_eq!(old.heard(stream).concat().contains("405"), is_denied);
@@ -196,13 +199,16 @@ fn a_new_rule_for_the_same_service_applies_before_the_handover() {
 fn an_http_listener_keeps_its_tunnel_unless_its_networks_shrink() {
     let allowing = |network: &str| {
         let mut new = options("a", "127.0.0.1");
-        new.rule = Some(EndpointRule {
-            endpoint: EndpointPattern::from(&new.endpoint),
-            access: Access::Public,
-            methods: Vec::new(),
-            paths: Vec::new(),
-            networks: vec![network.parse().expect("a network")],
-        });
+        new.rule = Some(
+            EndpointRule {
+                endpoint: EndpointPattern::from(&new.endpoint),
+                access: Access::Public,
+                methods: Vec::new(),
+                paths: Vec::new(),
+                networks: vec![network.parse().expect("a network")],
+            }
+            .into(),
+        );
         new
     };
     for (network, is_kept) in [("10.0.0.0/8", true), ("10.0.0.0/24", false)] {

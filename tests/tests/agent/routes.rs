@@ -42,13 +42,16 @@ fn online(options: Options) -> (Rig, Node) {
 }
 
 fn allowing(path: &str, mut listener: ListenerOptions) -> ListenerOptions {
-    listener.rule = Some(EndpointRule {
-        endpoint: EndpointPattern::from(&listener.endpoint),
-        access: Access::Public,
-        methods: Vec::new(),
-        paths: vec![PathPattern::parse(path).unwrap()],
-        networks: Vec::new(),
-    });
+    listener.rule = Some(
+        EndpointRule {
+            endpoint: EndpointPattern::from(&listener.endpoint),
+            access: Access::Public,
+            methods: Vec::new(),
+            paths: vec![PathPattern::parse(path).unwrap()],
+            networks: Vec::new(),
+        }
+        .into(),
+    );
     listener
 }
 

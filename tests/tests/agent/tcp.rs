@@ -138,7 +138,7 @@ fn forbidden_or_unreachable_tcp_call_is_reported_as_not_started() {
     let http = EndpointRule { methods: vec![http::Method::CONNECT], ..open.clone() };
     for (rule, reason) in [(open, "ServiceUnreachable"), (far, "Forbidden"), (http, "Forbidden")] {
         let mut options = options(None);
-        options.listeners[0].rule = Some(rule);
+        options.listeners[0].rule = Some(rule.into());
         let (mut rig, mut node) = online(options);
         let call = node.call_bare(&mut rig, "CONNECT", &FIELDS, false);
         while let Some((conn, _)) = rig.dials.pop_front() {
@@ -317,13 +317,16 @@ fn reload_keeps_a_connection_unless_its_service_changes_or_its_client_is_denied(
         let (call, local) = connect(&mut rig, &mut node);
         let mut new = options(Some(ProxyProtocol::V1)).listeners.remove(0);
         new.service.port = port;
-        new.rule = Some(EndpointRule {
-            endpoint: EndpointPattern::from(&new.endpoint),
-            access: Access::Public,
-            methods: Vec::new(),
-            paths: Vec::new(),
-            networks: vec![network.parse().unwrap()],
-        });
+        new.rule = Some(
+            EndpointRule {
+                endpoint: EndpointPattern::from(&new.endpoint),
+                access: Access::Public,
+                methods: Vec::new(),
+                paths: Vec::new(),
+                networks: vec![network.parse().unwrap()],
+            }
+            .into(),
+        );
         rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
         rig.pass([&mut node], 120);
         assert_eq!((!rig.closed.contains(&local), node.heard(call).is_empty()), (is_kept, is_kept));

@@ -6,7 +6,6 @@ use crate::server::kit::{Agent, At, Rig};
 use crate::server::management_kit::{node, ok};
 use crate::server::snapshot::rules;
 use pico_core::host::{Address, ConnectionInfo, Input, Port};
-use pico_core::internal::passthrough;
 use pico_core::internal::server::{Message, ToNode, ToWorker};
 use std::sync::Arc;
 
@@ -122,7 +121,7 @@ fn passthrough_selects_by_a_managed_domain_and_checks_the_networks() {
     ok(rig, "PUT /domains/a.example.org", r#"{"endpoint": "db"}"#);
     assert_eq!(ask(rig, &get("a.example.org")), 421);
     let mut info = ConnectionInfo::default();
-    info.endpoint = passthrough::select(&rig.node.snapshot().rules, None, "a.example.org");
+    info.endpoint = rig.node.snapshot().rules.select_passthrough(None, "a.example.org");
     rig.accept_with(0, Port::Proxy, info);
     assert!(rig.notes.iter().any(|it| matches!(it, pico_core::note::Note::Denied { .. })));
 }

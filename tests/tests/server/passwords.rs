@@ -77,7 +77,7 @@ fn password_check_is_shared_and_cached_until_the_user_changes() {
     assert_served(&mut rig, &mut agent, cached);
 
     let changed = rules(vec![rule("a*", &ANN.replace("H6", "h6")), rule("b", "bob:plain")]);
-    rig.write_to(Address::Node, Message::Node(ToNode::Rules(changed)));
+    rig.write_to(Address::Node, Message::Node(ToNode::Rules(changed.rules())));
     let (stale, removed) =
         (log_in(&mut rig, "a", "ann:password"), log_in(&mut rig, "b", "ann:password"));
     assert_eq!([status(&mut rig, stale), status(&mut rig, removed)], ["", "401"]);

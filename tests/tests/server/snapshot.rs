@@ -3,13 +3,12 @@
 
 use crate::server::kit::Rig;
 use crate::server::revocations::{response, send, settings};
-use pico_core::endpoints::EndpointRules;
 use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{self, Input, Manager, Method};
 use pico_core::internal::certificates::{
     AcmeClient, Action, CertificateUpdate, Names, Row, ToAcme,
 };
-use pico_core::internal::passthrough;
+use pico_core::internal::rules::{Rule, Rules};
 use pico_core::internal::server::{Message, ToDriver, ToNode};
 use pico_core::routing::Hosts;
 use pico_core::{Seed, Wall};
@@ -91,15 +90,15 @@ impl Site {
 }
 
 /// Returns rules with these custom domains, without and with TLS passthrough.
-pub(crate) fn rules(terminated: &[&str], passed_through: &[&str]) -> Arc<EndpointRules> {
+pub(crate) fn rules(terminated: &[&str], passed_through: &[&str]) -> Arc<Rules> {
     let mut hosts = Hosts::default();
     for (names, endpoint) in [(terminated, "web"), (passed_through, "db")] {
         for name in names {
             hosts.add(name, &endpoint.parse().unwrap()).unwrap();
         }
     }
-    let rules = EndpointRules::new(vec![rule("web", ANN), rule("db", ANN)], hosts);
-    Arc::new(passthrough::enable(rules, [1].into()))
+    let db = Rule { passthrough: true, ..rule("db", ANN).into() };
+    Arc::new(Rules::new(vec![rule("web", ANN).into(), db], hosts))
 }
 
 #[test]

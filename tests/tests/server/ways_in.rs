@@ -7,12 +7,11 @@ use crate::server::kit::Rig;
 use http::Method;
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, RevokedName};
-use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern, Users};
+use pico_core::endpoints::{PathPattern, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::Boot;
-use pico_core::internal::authentication::{self, Authentication};
-use pico_core::internal::passthrough;
+use pico_core::internal::rules::{Authentication, Rule, Rules};
 use pico_core::internal::server::Options;
 use pico_core::quotas::Quota;
 use pico_core::routing::Hosts;
@@ -86,22 +85,20 @@ impl Guarded {
         let (mut options, mut grant) = (Options::default(), None);
         options.tenant_api = true;
         let all = EndpointPattern::parse("*").unwrap();
-        let (access, methods, paths, networks) = Default::default();
-        let mut rule = EndpointRule { endpoint: all.clone(), access, methods, paths, networks };
-        let mut keys = Authentication::default();
+        let mut rule = Rule::new(all.clone(), Authentication::Token);
         match guard {
             "proxy.auth.keys-file" => settings.tokens.push(Port::Proxy),
             "upstream.auth.keys-file" => settings.tokens.push(Port::Upstream),
             "admin.auth.keys-file" => settings.tokens.push(Port::Admin),
             "admin.allowed-hosts" => options.admin_hosts = Some(Vec::new()),
             "networks" => rule.networks.push("198.51.100.0/24".parse().unwrap()),
-            "access" => rule.access = Access::Basic(Users::default()),
+            "access" => rule.authentication = Authentication::Basic(Users::default()),
             "methods" => rule.methods.push(Method::POST),
             "paths" => rule.paths.push(PathPattern::parse("/other").unwrap()),
             "public-paths" => {
                 // This includes the path of a TCP client's WebSocket, which must not be exempt.
-                keys.public_paths.push(PathPattern::parse("/pico/*").unwrap());
-                rule.access = Access::Basic(Users::default());
+                rule.public_paths.push(PathPattern::parse("/pico/*").unwrap());
+                rule.authentication = Authentication::Basic(Users::default());
             }
             "passthrough" => {}
             _ => {
@@ -110,16 +107,14 @@ impl Guarded {
                 (settings.quotas.most, settings.quotas.workers) = ([(quota, 1)].into(), 1);
                 settings.tokens = vec![Port::Proxy, Port::Upstream];
                 if matches!(way, "fixed" | "passthrough") {
-                    rule.access = Access::Public;
+                    rule.authentication = Authentication::Public;
                 }
                 let (subject, lasts) = (Some(RevokedName::new("ann")), Duration::from_hours(1));
                 grant = Some(Grant { endpoints: vec![all], subject, lasts, ..Grant::default() });
             }
         }
-        let passes = (guard == "passthrough" || way == "passthrough").then_some(0);
-        let rules = EndpointRules::new(vec![rule], Hosts::default());
-        let rules = authentication::configure(rules, [(0, keys)].into());
-        settings.endpoints = Arc::new(passthrough::enable(rules, passes.into_iter().collect()));
+        rule.passthrough = guard == "passthrough" || way == "passthrough";
+        settings.endpoints = Arc::new(Rules::new(vec![rule], Hosts::default()).into());
         let mut rig = Rig::with(1, settings).with_options(options);
         rig.grant = grant;
         Self { rig, varies_endpoint: guard == Quota::TokenEndpoints.key(), attempts: 0 }
@@ -188,7 +183,7 @@ fn every_key_is_classified() {
         section.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next())
     };
     let agent = keys_of("`pico agent`").filter(|key| key.starts_with("service.access."));
-    let mut keys: Vec<&str> = pico_io::config::endpoints::rule_keys();
+    let mut keys: Vec<&str> = pico_io::config::endpoints::rule_keys().collect();
     keys.extend(keys_of("`pico server`").chain(agent));
     let listed = [names("guard", 0), names("way", 1), names("purpose", 1)].concat();
     let covers = |name: &str, key: &str| {

@@ -5,7 +5,6 @@ use crate::run::server::Plan;
 use pico_core::host::Address;
 use pico_core::internal::server::{Message, ToNode};
 use pico_core::server::Letter;
-use std::sync::Arc;
 
 impl Plan {
     /// Returns the node's mailboxes. To request a graceful shutdown, prefer [`Self::drain`].
@@ -19,7 +18,7 @@ impl Forward<Letter> for Post<Message> {
     fn send(&self, to: Address, letter: Letter) {
         if let (Address::Worker(_), Letter::Endpoints(rules)) = (to, &letter) {
             // The control plane owns the rules, and would otherwise replace them with its own.
-            self.to_node(ToNode::Rules(Arc::clone(rules)));
+            self.to_node(ToNode::Rules(rules.rules()));
         } else if let Some(message) = letter.into_message(to) {
             Self::send(self, to, message);
         }

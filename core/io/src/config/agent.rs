@@ -267,7 +267,7 @@ impl Agent {
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.health_check = self.health_checks.get(&index).cloned();
             listener.tcp = self.tcp.get(listener);
-            self.gates.apply(index, listener);
+            listener.rule = self.gates.complete(index, listener.rule.take());
             listener.in_process = self.in_process.of_listener.get(&index).cloned();
             self.listener_forwarding.get(&index).unwrap_or(&self.forwarding).apply(listener);
             listener.routes = self.routes.options(index);

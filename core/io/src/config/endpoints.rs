@@ -1,28 +1,23 @@
 //! Parses and reloads the endpoints file, which holds access rules and custom domains
 //! (`spec/access.md`).
 
-use super::networks;
 use super::users::{UsersFile, read_users_file};
-use super::value::flag;
 use crate::log;
 use crate::parse::file_name;
-use crate::parse::list::{FileErrors, Items, given, list, parse_each};
-use crate::parse::suggest::one_of;
+use crate::parse::list::{FileErrors, Items, list, parse_each};
+use crate::parse::suggest::{one_of, unknown};
 use crate::parse::text::read_reloadable;
 use crate::sys::reload::{Change, Reloaded};
 use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule, EndpointRules, Users};
-use pico_core::internal::authentication::{self, Authentication};
 use pico_core::internal::index::PatternIndex;
-use pico_core::internal::login::AllowList;
-use pico_core::internal::passthrough;
-use pico_core::internal::rule_values::{add_method, path};
+use pico_core::internal::rules::{
+    AccessMode, Authentication, Invalid, KEYS, Key, Rule, RuleKeys, Rules,
+};
 use pico_core::routing::{EndpointId, Hosts};
-use serde::Deserialize;
-use serde::de::value::MapDeserializer;
+use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_saphyr::Spanned;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -35,16 +30,12 @@ pub(crate) struct EndpointsFile {
 }
 
 /// The contents of the endpoints file. Its rules have no users yet.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 struct Parsed {
-    rules: Vec<EndpointRule>,
+    rules: Vec<Rule>,
     hosts: Hosts,
     /// The users file of each rule that has one, by the rule's index.
     users_files: BTreeMap<usize, UsersPath>,
-    /// The indexes of the rules that enable TLS passthrough.
-    passthrough: BTreeSet<usize>,
-    /// The keys for login and its exceptions, by the rule's index.
-    authentication: BTreeMap<usize, Authentication>,
 }
 
 /// A rule's reference to a users file.
@@ -80,13 +71,13 @@ impl EndpointsFile {
     }
 
     /// Returns the current rules.
-    pub(crate) fn rules(&self) -> Arc<EndpointRules> {
-        Arc::new(self.parsed.get().with_users(&lock(&self.users)))
+    pub(crate) fn rules(&self) -> Rules {
+        self.parsed.get().with_users(&lock(&self.users))
     }
 
     /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of
     /// invalid files.
-    pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Arc<EndpointRules>)) -> u64 {
+    pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Rules)) -> u64 {
         let change = self.parsed.reload_if_changed();
         if self.reload_users() || change == Some(Change::Applied) {
             apply(self.rules());
@@ -120,25 +111,23 @@ impl EndpointsFile {
 
 impl UsersPath {
     /// Resolves the path `named` relative to the directory of `file`.
-    fn new(file: &Path, named: &Spanned<PathBuf>) -> Self {
+    fn new(file: &Path, named: &str, line: u64) -> Self {
         let folder = file.parent().unwrap_or(Path::new(""));
-        let bad_name = file_name::resolve(folder, &named.value).err();
-        Self { path: folder.join(&named.value), line: named.referenced.line(), bad_name }
+        let bad_name = file_name::resolve(folder, named.as_ref()).err();
+        Self { path: folder.join(named), line, bad_name }
     }
 }
 
 impl Parsed {
     /// Builds the rules. A rule whose file is not among `files` admits nobody.
-    fn with_users(&self, files: &BTreeMap<PathBuf, UsersFile>) -> EndpointRules {
+    fn with_users(&self, files: &BTreeMap<PathBuf, UsersFile>) -> Rules {
         let mut rules = self.rules.clone();
         for (index, UsersPath { path, .. }) in &self.users_files {
             if let Some(file) = files.get(path) {
-                rules[*index].access = Access::Basic(file.users().clone());
+                rules[*index].authentication = Authentication::Basic(file.users().clone());
             }
         }
-        let rules = EndpointRules::new(rules, self.hosts.clone());
-        let rules = authentication::configure(rules, self.authentication.clone());
-        passthrough::enable(rules, self.passthrough.clone())
+        Rules::new(rules, self.hosts.clone())
     }
 }
 
@@ -149,94 +138,58 @@ impl fmt::Debug for EndpointsFile {
     }
 }
 
-/// A rule as deserialized from YAML, before validation. Empty lists and keys without a value are
-/// errors, because treating them as absent would silently remove a restriction.
-#[derive(Deserialize)]
-#[serde(rename_all = "kebab-case", deny_unknown_fields)]
-struct RawRule {
-    endpoint: Spanned<String>,
-    #[serde(default, deserialize_with = "given")]
-    hosts: Option<Spanned<Items>>,
-    #[serde(default, deserialize_with = "given")]
-    access: Option<Spanned<AccessMode>>,
-    #[serde(default, deserialize_with = "given")]
-    users_file: Option<Spanned<PathBuf>>,
-    #[serde(default, deserialize_with = "given")]
-    allow: Option<Spanned<Items>>,
-    #[serde(default, deserialize_with = "given")]
-    public_paths: Option<Spanned<Items>>,
-    #[serde(default, deserialize_with = "given")]
-    cors_preflight: Option<Spanned<String>>,
-    #[serde(default, deserialize_with = "given")]
-    methods: Option<Spanned<Items>>,
-    #[serde(default, deserialize_with = "given")]
-    paths: Option<Spanned<Items>>,
-    #[serde(default, deserialize_with = "given")]
-    networks: Option<Spanned<Items>>,
-    #[serde(default, deserialize_with = "given")]
-    passthrough: Option<Spanned<String>>,
-}
+/// The keys of a rule with their values, as deserialized from YAML. A key without a value is an
+/// error, because treating it as absent would silently remove a restriction.
+struct RawRule(BTreeMap<String, Spanned<Items>>);
 
-#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
-#[serde(try_from = "String")]
-enum AccessMode {
-    Token,
-    Public,
-    Basic,
-    Login,
-}
-
-impl TryFrom<String> for AccessMode {
-    type Error = String;
-
-    fn try_from(text: String) -> Result<Self, String> {
-        let modes = [
-            ("token", Self::Token),
-            ("public", Self::Public),
-            ("basic", Self::Basic),
-            ("login", Self::Login),
-        ];
-        one_of(&text, &modes)
+impl<'de> Deserialize<'de> for RawRule {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(Self(BTreeMap::new()))
     }
 }
 
-/// Returns the keys that a rule can have, so that a test can compare them with the specification.
-pub fn rule_keys() -> Vec<&'static str> {
-    // Serde reveals the fields of a type in the error for an unknown field.
-    let unknown = MapDeserializer::new(std::iter::once(("", ())));
-    match RawRule::deserialize(unknown) {
-        Err(serde_saphyr::Error::SerdeUnknownField { expected, .. }) => expected,
-        Ok(_) | Err(_) => Vec::new(),
+impl<'de> Visitor<'de> for RawRule {
+    type Value = Self;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("the keys of a rule")
     }
+
+    fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {
+        while let Some(Spanned { value: name, referenced, defined }) =
+            map.next_key::<Spanned<String>>()?
+        {
+            let value = if name == "hosts" || Key::find(&name).and_then(Key::placeholder).is_some()
+            {
+                map.next_value()?
+            } else if rule_keys().any(|known| known == name) {
+                Items::one(map.next_value()?)
+            } else {
+                map.next_value::<serde::de::IgnoredAny>().map(|_| Items::default())?
+            };
+            self.0.insert(name, Spanned { value, referenced, defined });
+        }
+        Ok(self)
+    }
+}
+
+/// Iterates over the keys that a rule can have.
+pub fn rule_keys() -> impl Iterator<Item = &'static str> + Clone {
+    ["endpoint", "hosts", "access", USERS_FILE].into_iter().chain(KEYS.iter().map(|key| key.name))
 }
 
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
 fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<String>> {
-    let mut index = PatternIndex::default();
-    let (mut rules, mut hosts) = (Vec::<EndpointRule>::new(), Hosts::default());
+    let (mut parsed, mut index) = (Parsed::default(), PatternIndex::default());
     let mut flaws = FileErrors::default();
-    let (mut users_files, mut passthrough) = (BTreeMap::new(), BTreeSet::new());
-    let mut authentication = BTreeMap::new();
     for Spanned { mut value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
-        let only_hosts = value.only_has_hosts();
-        let users_file = value.users_file.as_ref().map(|named| UsersPath::new(file, named));
-        let passes_through = value.passthrough.as_ref().and_then(|given| {
-            let enabled = value.passes_through(&given.value, requires_tokens);
-            flaws
-                .take(given.referenced.line(), enabled.map_err(|why| format!("passthrough: {why}")))
-        });
-        let keys = value.take_authentication(&mut flaws);
-        let Some(rule) = value.read(line, requires_tokens, &mut hosts, &mut flaws) else {
-            continue;
-        };
-        if only_hosts {
+        let Some(endpoint) = value.take_endpoint(line, &mut flaws) else { continue };
+        if value.take_hosts(&endpoint, &mut parsed.hosts, &mut flaws) && value.0.is_empty() {
             // A rule with only `hosts` defines custom domains and does not affect access control.
             continue;
         }
-        let above = index.first(rule.endpoint.as_str()).and_then(|at| rules.get(at));
-        index.push(&rule.endpoint);
-        if let Some(above) = above {
+        if let Some(above) = index.first(endpoint.as_str()).and_then(|at| parsed.rules.get(at)) {
             let above = above.endpoint.as_str();
             let why = format!(
                 "this rule is unreachable: the earlier rule for {above} matches all of its \
@@ -244,143 +197,93 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             );
             flaws.add(line, why);
         }
-        users_files.extend(users_file.map(|it| (rules.len(), it)));
-        passthrough.extend((passes_through == Some(true)).then_some(rules.len()));
-        authentication.extend((keys != Authentication::default()).then_some((rules.len(), keys)));
-        rules.push(rule);
+        let Some((rule, users)) = value.read(file, endpoint, requires_tokens, &mut flaws) else {
+            continue;
+        };
+        index.push(&rule.endpoint);
+        parsed.users_files.extend(users.map(|it| (parsed.rules.len(), it)));
+        parsed.rules.push(rule);
     }
-    flaws.into_result(file)?;
-    Ok(Parsed { rules, hosts, users_files, passthrough, authentication })
+    flaws.into_result(file).map(|()| parsed)
 }
 
 impl RawRule {
-    const fn only_has_hosts(&self) -> bool {
-        let Self { access, methods, paths, networks, .. } = self;
-        let restricts =
-            access.is_some() || methods.is_some() || paths.is_some() || networks.is_some();
-        let exempts = self.public_paths.is_some() || self.cors_preflight.is_some();
-        self.hosts.is_some() && !restricts && !exempts && self.passthrough.is_none()
+    fn take_endpoint(&mut self, line: u64, flaws: &mut FileErrors) -> Option<EndpointPattern> {
+        let given = self.0.remove("endpoint").ok_or_else(|| "endpoint is missing".into());
+        let parse = |text: &str| {
+            let why = |_| format!("expected an endpoint ID with at most one *, not {text:?}");
+            EndpointPattern::parse(text).map_err(why)
+        };
+        parse_each("endpoint", flaws.take(line, given)?, flaws, parse).pop()
     }
 
-    /// Validates and removes the keys `allow`, `public-paths` and `cors-preflight`.
-    fn take_authentication(&mut self, flaws: &mut FileErrors) -> Authentication {
-        let login = self.access.as_ref().filter(|access| access.value == AccessMode::Login);
-        let mut allow = login.map(|_| AllowList::default());
-        match (login, self.allow.take(), &mut allow) {
-            (_, Some(given), Some(list)) if !given.value.is_empty() => {
-                parse_each("allow", given, flaws, |entry| list.add(entry));
-            }
-            (Some(access), given, _) => {
-                let at = given.map_or(access.referenced, |given| given.referenced);
-                flaws.add(at.line(), format!("allow: {}", AllowList::EMPTY));
-            }
-            (None, Some(given), _) => {
-                let why = String::from("allow has no effect without access: login");
-                flaws.add(given.referenced.line(), why);
-            }
-            (None, None, _) => {}
-        }
-        let cors_preflight = self.cors_preflight.take().and_then(|given| {
-            let enabled = flag(&given.value).map_err(|why| format!("cors-preflight: {why}"));
-            flaws.take(given.referenced.line(), enabled)
-        });
-        let public_paths = each("public-paths", self.public_paths.take(), flaws, path);
-        Authentication { allow, public_paths, cors_preflight: cors_preflight == Some(true) }
-    }
-
-    /// Parses the value of `passthrough`, and rejects restrictions that the node could not enforce
-    /// on encrypted requests.
-    fn passes_through(&self, text: &str, requires_tokens: bool) -> Result<bool, String> {
-        if !flag(text)? {
-            return Ok(false);
-        }
-        let access = self.access.as_ref().map(|access| access.value);
-        if access.map_or(requires_tokens, |access| access != AccessMode::Public) {
-            return Err("the node cannot read tokens or passwords in encrypted requests; set \
-                access: public, and let the service authenticate its clients"
-                .into());
-        }
-        if self.methods.is_some() || self.paths.is_some() {
-            return Err("the node cannot check methods or paths in encrypted requests; remove \
-                those keys"
-                .into());
-        }
-        Ok(true)
-    }
-
-    /// Validates the rule that starts at `line`. Returns `None` if its endpoint or access mode is
-    /// invalid. The result is usable only if no errors were added to `flaws`.
-    fn read(
-        mut self,
-        line: u64,
-        requires_tokens: bool,
+    /// Adds the rule's custom domains to `hosts`. Returns `false` if the rule has no such key.
+    fn take_hosts(
+        &mut self,
+        endpoint: &EndpointPattern,
         hosts: &mut Hosts,
         flaws: &mut FileErrors,
-    ) -> Option<EndpointRule> {
-        let text = &self.endpoint.value;
-        let endpoint = EndpointPattern::parse(text).map_err(|_| {
-            format!("endpoint: expected an endpoint ID with at most one *, not {text:?}")
-        });
-        let endpoint = flaws.take(self.endpoint.referenced.line(), endpoint)?;
-        let one = EndpointId::parse(endpoint.as_str().as_bytes());
-        each("hosts", self.hosts.take(), flaws, |host| match &one {
-            Ok(one) => hosts.add(host, one).map_err(|why| format!("{host:?}: {why}")),
+    ) -> bool {
+        let Some(given) = self.0.remove("hosts") else { return false };
+        if given.value.is_empty() {
+            flaws.add(given.referenced.line(), "hosts: expected at least one value".into());
+        }
+        parse_each("hosts", given, flaws, |host| match endpoint.as_str().parse::<EndpointId>() {
+            Ok(one) => hosts.add(host, &one).map_err(|why| format!("{host:?}: {why}")),
             Err(_) => Err("custom domains require a single endpoint, not a pattern with *".into()),
         });
-        let (access, users) = (self.access.as_ref(), self.users_file.as_ref());
-        let at = users.map(|it| it.referenced).or(access.map(|it| it.referenced));
-        let access = self.access(requires_tokens);
-        let access = flaws.take(at.map_or(line, |at| at.line()), access)?;
-        let mut rule = EndpointRule { access, ..unrestricted(endpoint) };
-        each("methods", self.methods, flaws, |text| add_method(&mut rule.methods, text));
-        rule.paths = each("paths", self.paths, flaws, path);
-        rule.networks = each("networks", self.networks, flaws, networks).concat();
-        Some(rule)
+        true
     }
 
-    /// Returns the authentication that the rule requires of clients.
-    fn access(&self, requires_tokens: bool) -> Result<Access, String> {
-        let wanted = self.access.as_ref().map(|access| access.value);
-        match (wanted, &self.users_file) {
-            (Some(AccessMode::Basic), Some(_)) | (Some(AccessMode::Login), None) => {
-                Ok(Access::Basic(Users::default()))
+    /// Validates the remaining keys. Returns the rule and its users file, or adds to `flaws`.
+    fn read(
+        self,
+        file: &Path,
+        endpoint: EndpointPattern,
+        requires_tokens: bool,
+        flaws: &mut FileErrors,
+    ) -> Option<(Rule, Option<UsersPath>)> {
+        let (mut keys, mut users, mut lines) = (RuleKeys::default(), None, BTreeMap::new());
+        let before = flaws.len();
+        for (name, given) in self.0 {
+            let line = given.referenced.line();
+            match (name.as_str(), Key::find(&name)) {
+                (_, Some(key)) if given.value.is_empty() => {
+                    flaws.add(line, format!("{name}: {}", key.empty()))
+                }
+                (_, Some(key)) => {
+                    _ = parse_each(&name, given, flaws, |text| key.set(&mut keys, text))
+                }
+                ("access", _) => {
+                    keys.access =
+                        parse_each(&name, given, flaws, |it| one_of(it, &AccessMode::ALL)).pop()
+                }
+                (USERS_FILE, _) => {
+                    users = parse_each(&name, given, flaws, |it| Ok(UsersPath::new(file, it, line)))
+                        .pop()
+                }
+                _ => flaws.add(line, unknown(&name, rule_keys())),
             }
-            (Some(AccessMode::Basic), None) => {
-                Err("users-file is missing: access: basic requires it".into())
-            }
-            (_, Some(_)) => Err("users-file has no effect without access: basic".into()),
-            (Some(AccessMode::Token), None) if !requires_tokens => {
-                Err("access: the proxy port does not verify tokens: set proxy.auth.keys-file or \
-                    proxy.auth.rules-file"
-                    .into())
-            }
-            (Some(AccessMode::Public), None) => Ok(Access::Public),
-            (Some(AccessMode::Token) | None, None) => Ok(Access::Token),
+            lines.insert(name, line);
         }
+        if flaws.len() > before {
+            return None;
+        }
+        let rule = keys.validate(endpoint, users.is_some(), requires_tokens).map_err(
+            |Invalid { key, why }| {
+                let key = if key == "users" { USERS_FILE } else { key };
+                // A key is missing only because of the value of `access`.
+                flaws.add(
+                    lines.get(key).or(lines.get("access")).map_or(1, |it| *it),
+                    format!("{key}: {why}"),
+                );
+            },
+        );
+        Some((rule.ok()?, users))
     }
 }
 
-/// Returns a rule that allows all requests to the matching endpoints.
-pub(crate) fn unrestricted(endpoint: EndpointPattern) -> EndpointRule {
-    let (methods, paths, networks) = (Vec::new(), Vec::new(), Vec::new());
-    EndpointRule { endpoint, access: Access::Public, methods, paths, networks }
-}
-
-/// Parses each item of an optional list. The list may be absent, but not empty.
-fn each<T>(
-    key: &str,
-    given: Option<Spanned<Items>>,
-    flaws: &mut FileErrors,
-    read: impl FnMut(&str) -> Result<T, String>,
-) -> Vec<T> {
-    let Some(given) = given else { return Vec::new() };
-    if given.value.is_empty() {
-        let why = format!("{key}: expected at least one value; remove the key to use the default");
-        flaws.add(given.referenced.line(), why);
-    }
-    parse_each(key, given, flaws, read)
-}
-
+const USERS_FILE: &str = "users-file";
 /// Two fragments for error messages about the endpoints file: an example of a rule's first line,
 /// and what an empty list (`[]`) means.
 const FORM: (&str, &str) = ("endpoint: my-endpoint", "has no rules");
@@ -390,7 +293,7 @@ mod tests {
     use super::*;
     use pico_core::routing::PublicUrl;
 
-    fn parsed(text: &str) -> Result<EndpointRules, String> {
+    fn parsed(text: &str) -> Result<Rules, String> {
         let parsed = parse(Path::new("/e.yaml"), text, true).map_err(|wrong| wrong.join("\n"))?;
         Ok(parsed.with_users(&BTreeMap::new()))
     }
@@ -425,9 +328,9 @@ mod tests {
             ("- endpoint: a\n  access:\n", "2: "),
             (
                 "- endpoint: a\n  access: publik",
-                "2: expected one of token, public, basic, login, not publik; did you mean public?",
+                "2: access: expected one of token, public, basic, login, not publik; did you mean public?",
             ),
-            ("- endpoint: a\n  access: basic", "2: users-file is missing"),
+            ("- endpoint: a\n  access: basic", "2: users-file: is required"),
             ("- endpoint: a\n  passthrough: maybe", "2: passthrough: expected true or false"),
             ("- endpoint: a\n  passthrough:\n", "2: "),
             ("- endpoint: a\n  passthrough: true", "2: passthrough: the node cannot read tokens"),
@@ -435,7 +338,7 @@ mod tests {
                 "- endpoint: a\n  access: public\n  paths: /a\n  passthrough: true",
                 "4: passthrough: the node cannot check methods or paths",
             ),
-            ("- endpoint: a\n  users-file: x", "2: users-file has no effect"),
+            ("- endpoint: a\n  access: public\n  users-file: x", "3: users-file: has no effect"),
             ("- endpoint: a\n  networks: [10.0.0.1/8]", "2: networks: 10.0.0.1/8 has host bits"),
             ("- endpoint: a\n  methods: ['G T']", "2: methods: expected"),
             ("- endpoint: a*\n  hosts: [a.com]", "2: hosts: custom domains require"),
@@ -456,7 +359,7 @@ mod tests {
             assert_eq!(why.lines().count(), 1, "{why}");
         }
         let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false).unwrap_err();
-        assert!(why[0].contains("e:2: access: the proxy port does not verify tokens"), "{why:?}");
+        assert!(why[0].contains("e:2: access: the proxy port does not require tokens"), "{why:?}");
     }
 
     #[test]
@@ -474,10 +377,10 @@ mod tests {
             ("web.test", None),
             ("db", None),
         ] {
-            let found = passthrough::select(&rules, public.as_ref(), name);
+            let found = rules.select_passthrough(public.as_ref(), name);
             assert_eq!(found.as_ref().map(EndpointId::as_str), endpoint, "{name}");
         }
-        assert!(!passthrough::is_used(&parsed("- {endpoint: a, passthrough: false}").unwrap()));
+        assert!(!parsed("- {endpoint: a, passthrough: false}").unwrap().uses_passthrough());
     }
 
     #[test]

@@ -236,8 +236,11 @@ impl Server {
             let requires_tokens = self.node.tokens.contains(&Port::Proxy);
             let opened = EndpointsFile::open(file, requires_tokens);
             self.endpoints = errors.take_all("proxy.endpoints-file: ", opened);
-            self.node.endpoints =
-                self.endpoints.as_ref().map(|file| file.rules()).unwrap_or_default();
+            self.node.endpoints = self
+                .endpoints
+                .as_ref()
+                .map(|file| Arc::new(file.rules().into()))
+                .unwrap_or_default();
         }
         self.open_error_page(errors);
         self.open_login(errors);

@@ -2,7 +2,8 @@
 
 use crate::driver::srv;
 use ipnet::IpNet;
-use pico_core::internal::rule_values::network;
+use pico_core::internal::rules::network;
+pub(super) use pico_core::internal::rules::switch as flag;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
@@ -104,15 +105,6 @@ pub fn size(text: &str) -> Result<usize, String> {
     let bytes = scale(number, unit).filter(|bytes| *bytes <= GIB_64).ok_or_else(wrong)?;
     usize::try_from(bytes)
         .map_err(|_| format!("expected less than 4GiB on a 32-bit system, not {text:?}"))
-}
-
-/// Parses a boolean: `true`, `yes`, `on` or `1`, and their opposites, in any case.
-pub(super) fn flag(text: &str) -> Result<bool, String> {
-    match text.to_ascii_lowercase().as_str() {
-        "true" | "yes" | "on" | "1" => Ok(true),
-        "false" | "no" | "off" | "0" => Ok(false),
-        _ => Err(format!("expected true or false, not {text:?}")),
-    }
 }
 
 /// Parses a number from 1 to `max`.

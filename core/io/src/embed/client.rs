@@ -14,7 +14,8 @@ use crate::driver::process;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
 use crate::transport::tls::SuppliedTls;
-use pico_core::internal::agent::{Gate, PrivateLink};
+use pico_core::internal::agent::PrivateLink;
+use pico_core::internal::rules::Authentication;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex};
@@ -158,10 +159,10 @@ impl Client {
 
     /// Starts an agent with one listener, and waits until it is online.
     async fn open_tunnel(&self, endpoint: &str, agent: Box<Agent>) -> Result<Tunnel, Error> {
-        let gate = agent.options().listeners.pop().and_then(|listener| listener.gate);
+        let rule = agent.options().listeners.pop().and_then(|listener| listener.rule);
         let (mut tunnel, _) = self.open(endpoint, Work::Tunnel(agent)).await?;
-        if let Some(Gate::Link(link)) = gate {
-            tunnel.link = Some(link);
+        if let Some(Authentication::Link(link)) = rule.map(|rule| rule.authentication) {
+            tunnel.link = Some(*link);
         }
         Ok(tunnel)
     }

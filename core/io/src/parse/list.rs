@@ -168,6 +168,11 @@ impl FileErrors {
         result.map_err(|why| self.add(line, why)).ok()
     }
 
+    /// Returns the number of errors.
+    pub(crate) const fn len(&self) -> usize {
+        self.errors.len()
+    }
+
     /// Returns whether the error limit is reached, so that checking should stop.
     pub(crate) const fn is_full(&self) -> bool {
         self.errors.len() >= ERRORS_MAX
@@ -206,6 +211,10 @@ pub(crate) fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
 pub(crate) struct Items(Vec<(u64, String)>);
 
 impl Items {
+    pub(crate) fn one(text: String) -> Self {
+        Self(vec![(0, text)])
+    }
+
     /// Returns whether the list has no values.
     pub(crate) const fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -242,7 +251,7 @@ impl<'de> Deserialize<'de> for Items {
             }
 
             fn visit_str<E: de::Error>(self, text: &str) -> Result<Items, E> {
-                Ok(Items(vec![(0, text.to_owned())]))
+                Ok(Items::one(text.to_owned()))
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Items, A::Error> {

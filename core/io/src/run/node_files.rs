@@ -12,13 +12,11 @@ use crate::sys::clock::Clock;
 use crate::sys::reload::{Change, POLL_INTERVAL};
 use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
 use crate::transport::wire::Wires;
-use pico_core::endpoints::EndpointRules;
 use pico_core::gossip::{Key, Ring};
 use pico_core::id::WorkerId;
-use pico_core::internal::authentication::uses_login;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::digests::{digest, rules_digest};
-use pico_core::internal::passthrough;
+use pico_core::internal::rules::Rules;
 use pico_core::internal::server::{Message, ToNode, ToWorker};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -42,7 +40,7 @@ pub(super) fn watch(
     let endpoints = server.endpoints.clone();
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
-    post.to_node(endpoints_digest(&server.node.endpoints));
+    post.to_node(endpoints_digest(&server.node.endpoints.rules()));
     post.to_node(cluster_keys_digest(&server.ring));
     auth_ports.iter().flat_map(|port| port.digests()).for_each(|digest| post.to_node(digest));
     let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
@@ -53,8 +51,9 @@ pub(super) fn watch(
     let mut unusable = 0;
     // If passthrough is already in use, the node has logged this warning at startup.
     let mut bypass =
-        server.passthrough_bypass().filter(|_| !passthrough::is_used(&server.node.endpoints));
-    let mut no_provider = server.missing_provider().filter(|_| !uses_login(&server.node.endpoints));
+        server.passthrough_bypass().filter(|_| !server.node.endpoints.rules().uses_passthrough());
+    let mut no_provider =
+        server.missing_provider().filter(|_| !server.node.endpoints.rules().uses_login());
     let poll = move || {
         let before = replace(&mut unusable, 0);
         for (port, monitor) in ports.iter().zip(&mut monitors) {
@@ -80,14 +79,14 @@ pub(super) fn watch(
         }
         if let Some(file) = &endpoints {
             unusable += file.reload_if_changed(|rules| {
-                if let Some(warning) = bypass.take_if(|_| passthrough::is_used(&rules)) {
+                if let Some(warning) = bypass.take_if(|_| rules.uses_passthrough()) {
                     log::suspicious_setting(&warning);
                 }
-                if let Some(warning) = no_provider.take_if(|_| uses_login(&rules)) {
+                if let Some(warning) = no_provider.take_if(|_| rules.uses_login()) {
                     log::suspicious_setting(&warning);
                 }
                 post.to_node(endpoints_digest(&rules));
-                post.to_node(ToNode::Rules(rules));
+                post.to_node(ToNode::Rules(Arc::new(rules)));
             });
         }
         if let Some(file) = &error_page {
@@ -107,7 +106,7 @@ pub(super) fn watch(
     Watcher::spawn(Duration::ZERO, poll).map(Some)
 }
 
-fn endpoints_digest(rules: &EndpointRules) -> ToNode {
+fn endpoints_digest(rules: &Rules) -> ToNode {
     ToNode::Digest("proxy.endpoints-file".into(), rules_digest(rules))
 }
 

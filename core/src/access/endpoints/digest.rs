@@ -1,7 +1,6 @@
 //! A digest of the endpoint rules, by which nodes compare their files (`spec/problems.md`).
 
-use super::authentication::Authentication;
-use super::{Access, EndpointRule, EndpointRules, PathPattern};
+use super::{Authentication, PathPattern, Rule, Rules};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
 use alloc::string::{String, ToString as _};
@@ -19,15 +18,12 @@ pub fn digest(canonical: &Value) -> String {
 
 /// Returns the digest of the rules, or `None` if there are none. Only the order of patterns counts,
 /// because a rule for one endpoint is either shadowed or not.
-pub fn rules_digest(all: &EndpointRules) -> Option<String> {
+pub fn rules_digest(all: &Rules) -> Option<String> {
     let (mut singles, mut patterns) = (BTreeSet::new(), Vec::new());
     // Many rules can share one long list of users.
     let mut lists = BTreeMap::new();
-    for (at, rule) in all.rules.iter().enumerate() {
-        let mut one = rule_digest(rule, all.passthrough.contains(&at), &mut lists);
-        if let Some(keys) = all.authentication.get(&at) {
-            one = extended_digest(&one, keys);
-        }
+    for (at, rule) in all.file.iter().enumerate() {
+        let one = rule_digest(rule, &mut lists);
         if !rule.endpoint.is_single() {
             patterns.push(one);
         } else if all.index.first(rule.endpoint.as_str()) == Some(at) {
@@ -37,32 +33,39 @@ pub fn rules_digest(all: &EndpointRules) -> Option<String> {
     let wildcards = all.hosts.wildcards().map(|(name, id)| format!("*.{name} {id}"));
     let hosts: BTreeSet<_> =
         all.hosts.exact().map(|(name, id)| format!("{name} {id}")).chain(wildcards).collect();
-    (!all.rules.is_empty()).then(|| digest(&json!([singles, patterns, hosts])))
+    (!all.file.is_empty()).then(|| digest(&json!([singles, patterns, hosts])))
 }
 
-fn rule_digest(
-    rule: &EndpointRule,
-    passthrough: bool,
-    lists: &mut BTreeMap<usize, String>,
-) -> String {
-    let EndpointRule { endpoint, access, methods, paths, networks } = rule;
-    let access = match access {
-        Access::Token => json!("token"),
-        Access::Public => json!("public"),
-        Access::Basic(users) => {
+fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
+    let Rule {
+        endpoint,
+        authentication,
+        public_paths,
+        cors_preflight,
+        methods,
+        paths,
+        networks,
+        passthrough,
+    } = rule;
+    let access = match authentication {
+        Authentication::Token => json!("token"),
+        Authentication::Public => json!("public"),
+        Authentication::Basic(users) => {
             let compute = || digest(&users.entries().collect());
             json!(lists.entry(users.address()).or_insert_with(compute))
         }
+        Authentication::Login(_) | Authentication::Link(_) => json!(digest(&json!([]))),
     };
     let methods: BTreeSet<_> = methods.iter().map(Method::as_str).collect();
-    let paths: BTreeSet<_> = paths.iter().map(PathPattern::parts).collect();
+    let [paths, public_paths]: [BTreeSet<_>; 2] =
+        [paths, public_paths].map(|all| all.iter().map(PathPattern::parts).collect());
     let networks: BTreeSet<_> = networks.iter().map(|it| it.trunc().to_string()).collect();
-    digest(&json!([endpoint.as_str(), access, methods, paths, networks, passthrough]))
-}
-
-fn extended_digest(rule: &str, keys: &Authentication) -> String {
-    let Authentication { allow, public_paths, cors_preflight } = keys;
-    let allow: Option<Vec<_>> = allow.as_ref().map(|list| list.entries().collect());
-    let public_paths: BTreeSet<_> = public_paths.iter().map(PathPattern::parts).collect();
-    digest(&json!([rule, allow, public_paths, cors_preflight]))
+    let mut sum =
+        digest(&json!([endpoint.as_str(), access, methods, paths, networks, passthrough]));
+    // The keys of later versions count only if they are set, so that older nodes get the same sum.
+    let allow: Option<Vec<_>> = rule.allow_list().map(|list| list.entries().collect());
+    if allow.is_some() || !public_paths.is_empty() || *cors_preflight {
+        sum = digest(&json!([sum, allow, public_paths, cors_preflight]));
+    }
+    sum
 }

@@ -1,7 +1,9 @@
 //! Path matching for access rules. Paths are normalized so that no alternative encoding can bypass
 //! a rule (`spec/access.md`).
 
+use crate::protocols::head::RequestHead;
 use alloc::vec::Vec;
+use http::Method;
 
 /// A pattern that matches an exact path or, if it ends with `*`, a path prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -28,8 +30,27 @@ impl PathPattern {
 
     /// Returns `true` if the pattern matches `path`, which must have been normalized by
     /// [`normalize`].
-    pub(super) fn fits(&self, path: &[u8]) -> bool {
+    fn fits(&self, path: &[u8]) -> bool {
         path.strip_prefix(&*self.start).is_some_and(|rest| rest.is_empty() || !self.is_exact)
+    }
+}
+
+/// Returns whether a pattern matches the request's path. An invalid or ambiguous path matches none.
+pub(super) fn any_fits(patterns: &[PathPattern], head: &RequestHead) -> bool {
+    let path = path_of(head).and_then(normalize);
+    path.is_some_and(|path| patterns.iter().any(|pattern| pattern.fits(&path)))
+}
+
+/// Returns the path of the request target, or `None` if the target is not a path, as in `OPTIONS
+/// *`.
+pub(crate) fn path_of(head: &RequestHead) -> Option<&[u8]> {
+    let absolute = head.absolute().ok()?;
+    let target = absolute.map_or(head.target(), |absolute| absolute.origin);
+    let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
+    match path {
+        [] if head.method != Method::OPTIONS => Some(b"/"),
+        [b'/', ..] => Some(path),
+        [..] => None,
     }
 }
 

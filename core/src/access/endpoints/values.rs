@@ -1,6 +1,7 @@
 //! Parses the values of access rules, for files, flags and the management API alike.
 
 use super::PathPattern;
+use crate::access::login::AllowList;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -8,21 +9,64 @@ use core::net::IpAddr;
 use http::Method;
 use ipnet::{IpNet, Ipv4Net};
 
-/// Adds a method to an allowlist. Allowing GET also allows HEAD.
-pub fn add_method(methods: &mut Vec<Method>, text: &str) -> Result<(), String> {
+/// The form of the items of a list.
+#[derive(Debug)]
+pub(super) struct Syntax {
+    pub(super) placeholder: &'static str,
+    /// Checks an item, and returns the form in which it is stored.
+    check: fn(&str) -> Result<String, String>,
+}
+
+pub(super) const NETWORKS: Syntax =
+    Syntax { placeholder: "CIDR,...", check: |text| network(text).map(|_| text.into()) };
+pub(super) const METHODS: Syntax =
+    Syntax { placeholder: "METHOD,...", check: |text| Ok(method(text)?.as_str().into()) };
+pub(super) const PATHS: Syntax =
+    Syntax { placeholder: "PATH,...", check: |text| path(text).map(|_| text.into()) };
+pub(super) const ACCOUNTS: Syntax =
+    Syntax { placeholder: "WHO,...", check: |text| AllowList::parse([text]).map(|_| text.into()) };
+
+impl Syntax {
+    /// Returns the items in `text`, in the form in which they are stored.
+    pub(super) fn read(&self, text: &str) -> Result<Vec<String>, String> {
+        if self.placeholder != NETWORKS.placeholder {
+            return Ok([(self.check)(text)?].into());
+        }
+        let list = text.trim_end().strip_suffix(',').unwrap_or(text);
+        list.split(',').map(|item| (self.check)(item.trim())).collect()
+    }
+}
+
+/// Parses a boolean: `true`, `yes`, `on` or `1`, and their opposites, in any case.
+pub fn switch(text: &str) -> Result<bool, String> {
+    match text.to_ascii_lowercase().as_str() {
+        "true" | "yes" | "on" | "1" => Ok(true),
+        "false" | "no" | "off" | "0" => Ok(false),
+        _ => Err(format!("expected true or false, not {text:?}")),
+    }
+}
+
+pub(super) fn method(text: &str) -> Result<Method, String> {
     let method = Method::from_bytes(text.to_ascii_uppercase().as_bytes());
-    let method = method.map_err(|_| format!("expected a method such as GET, not {text:?}"))?;
-    let head = (method == Method::GET).then_some(Method::HEAD);
-    for method in [method].into_iter().chain(head) {
-        if !methods.contains(&method) {
-            methods.push(method);
+    method.map_err(|_| format!("expected a method such as GET, not {text:?}"))
+}
+
+/// Removes the duplicates from an allowlist of methods, and allows HEAD if GET is allowed.
+pub(super) fn with_head(given: Vec<Method>) -> Vec<Method> {
+    let mut methods = Vec::new();
+    for method in given {
+        let head = (method == Method::GET).then_some(Method::HEAD);
+        for method in [method].into_iter().chain(head) {
+            if !methods.contains(&method) {
+                methods.push(method);
+            }
         }
     }
-    Ok(())
+    methods
 }
 
 /// Parses an exact path or a path prefix that ends in `*`.
-pub fn path(text: &str) -> Result<PathPattern, String> {
+pub(super) fn path(text: &str) -> Result<PathPattern, String> {
     let path = PathPattern::parse(text);
     path.ok_or_else(|| format!("expected a path such as /hooks/new or /hooks/*, not {text:?}"))
 }

@@ -1,14 +1,12 @@
 //! Access rules that the agent enforces in addition to those of the node (`spec/access.md`).
 
 use super::link::{self, Presented};
-use crate::access::endpoints::authentication::is_preflight;
 use crate::access::endpoints::passwords::PasswordCheck;
+use crate::access::endpoints::rule::strip_overrides;
 use crate::access::endpoints::{
-    Access, EndpointRule, Lookup, Refused, basic_challenge, basic_credentials, look_up,
+    Authentication, Lookup, Refused, Rule, Users, basic_challenge, basic_credentials, look_up,
 };
 use crate::access::login::{AllowList, Identity, cookie, wire};
-use crate::agent::gate::{Gate, Visitor};
-use crate::agent::listeners::Listener;
 use crate::basics::reason::Reason;
 use crate::basics::wall::Wall;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, address, text};
@@ -29,6 +27,16 @@ pub(super) struct Admitted {
     pub(super) visitor: Option<Box<Visitor>>,
 }
 
+/// The client of a call that a later change of the rule can end, or whose response is modified.
+#[derive(Debug)]
+pub(super) enum Visitor {
+    /// The client has opened the private link.
+    Guest,
+    User(Identity),
+    /// The request is a CORS preflight, which needs no credentials.
+    Preflight,
+}
+
 /// Why a request does not reach the service.
 pub(super) enum Denial {
     Rule(Refused),
@@ -36,58 +44,73 @@ pub(super) enum Denial {
     Reply(Box<Reply>, Option<Reason>),
 }
 
-/// Checks a request from a node against all of a listener's restrictions, and strips the
-/// credentials that are meant for the agent. `end` is set if the request has no body.
+impl From<Refused> for Denial {
+    fn from(refused: Refused) -> Self {
+        Self::Rule(refused)
+    }
+}
+
+/// Checks a request from a node against a listener's rule, and strips the credentials that are meant
+/// for the agent. `end` is set if the request has no body.
 pub(super) fn admit(
-    listener: &Listener,
+    rule: &Rule,
     head: &mut RequestHead,
     end: bool,
     now: Option<Wall>,
 ) -> Result<Admitted, Denial> {
-    let rule = listener.rule.as_deref();
-    let has_cookie = match listener.link().map(|link| (link, link::take_secrets(link, head))) {
-        // The link's own path is exempt from `methods` and `paths`.
-        Some((link, Presented::Key(has_key))) => {
-            let allows = |client| rule.is_none_or(|rule| rule.allows_client(client));
-            return Err(if clients(&head.fields).into_iter().all(allows) {
-                link::open(link, has_key, &head.fields, now)
-            } else {
-                Denial::Rule((Reason::Forbidden, None))
-            });
-        }
-        Some((_, Presented::Cookie(has_cookie))) => has_cookie,
-        None => false,
+    let presented = match &rule.authentication {
+        Authentication::Link(link) => Some((link, link::take_secrets(link, head))),
+        Authentication::Token
+        | Authentication::Public
+        | Authentication::Basic(_)
+        | Authentication::Login(_) => None,
     };
-    if listener.cors_preflight && end && is_preflight(head) {
-        admit_preflight(rule, head).map_err(Denial::Rule)?;
+    clients(&head.fields).into_iter().try_for_each(|client| rule.check_client(client))?;
+    // The link's own path is exempt from `methods` and `paths`.
+    if let Some((link, Presented::Key(has_key))) = presented {
+        return Err(link::open(link, has_key, &head.fields, now));
+    } else if rule.needs_http() && crate::protocols::tcp::call::is_request(head) {
+        return Err((Reason::Forbidden, None).into());
+    } else if end && rule.admits_preflight(head) {
+        admit_preflight(rule, head)?;
         return Ok(Admitted { password: None, visitor: Some(Box::new(Visitor::Preflight)) });
     }
-    let password = rule.map_or(Ok(None), |rule| check(rule, head)).map_err(Denial::Rule)?;
-    let visitor = match listener.gate.as_deref() {
-        Some(Gate::Link(link)) => {
-            link::check(link, has_cookie, head, now, listener.cors_preflight)?;
-            Some(Visitor::Guest)
+    rule.check_request(head, Some(&head.method))?;
+    if rule.needs_http() {
+        strip_overrides(&mut head.fields);
+    }
+    let (password, visitor) = match &rule.authentication {
+        Authentication::Token | Authentication::Public => (None, None),
+        Authentication::Basic(users) => (check_password(rule, users, head)?, None),
+        Authentication::Login(allow) => (None, Some(Visitor::User(admit_user(allow, head)?))),
+        Authentication::Link(link) => {
+            let has_cookie = matches!(presented, Some((_, Presented::Cookie(true))));
+            link::check(link, has_cookie, head, now, rule.cors_preflight)?;
+            (None, Some(Visitor::Guest))
         }
-        Some(Gate::Login(allow)) => Some(Visitor::User(admit_user(allow, head)?)),
-        None => None,
     };
     Ok(Admitted { password, visitor: visitor.map(Box::new) })
 }
 
-/// Checks a request from a node against the listener's access rule, and strips the Basic credentials
-/// that the rule consumed. Returns the password check on which the request still depends, if any.
-pub(super) fn check(
-    rule: &EndpointRule,
+/// Returns whether a call in flight may continue under `rule`. `now` is `None` until the time is
+/// known.
+pub(super) fn may_continue(rule: &Rule, visitor: Option<&Visitor>, now: Option<Wall>) -> bool {
+    match (&rule.authentication, visitor) {
+        (Authentication::Link(link), Some(Visitor::Guest)) => link.seconds_left(now).is_some(),
+        (Authentication::Login(allow), Some(Visitor::User(user))) => allow.allows(user),
+        (Authentication::Link(_) | Authentication::Login(_), _) => {
+            matches!(visitor, Some(Visitor::Preflight))
+        }
+        (Authentication::Token | Authentication::Public | Authentication::Basic(_), _) => true,
+    }
+}
+
+/// Strips the Basic credentials, and returns the check on which the request still depends, if any.
+fn check_password(
+    rule: &Rule,
+    users: &Users,
     head: &mut RequestHead,
 ) -> Result<Option<Box<PasswordCheck>>, Refused> {
-    if rule.needs_http() && crate::protocols::tcp::call::is_request(head) {
-        return Err((Reason::Forbidden, None));
-    }
-    for client in clients(&head.fields) {
-        rule.check(head, client)?;
-    }
-    rule.strip_overrides(&mut head.fields);
-    let Access::Basic(users) = &rule.access else { return Ok(None) };
     let [own, usual] =
         [rules::AUTHORIZATION, AUTHORIZATION].map(|name| basic_credentials(&head.fields, name));
     let find = |text: &Vec<u8>| look_up(users, text, &rule.endpoint);
@@ -106,14 +129,10 @@ pub(super) fn check(
 
 /// Checks a CORS preflight against the rule as if it were the request that it announces, and
 /// removes all headers with which it could act as another request or as a user.
-fn admit_preflight(rule: Option<&EndpointRule>, head: &mut RequestHead) -> Result<(), Refused> {
+fn admit_preflight(rule: &Rule, head: &mut RequestHead) -> Result<(), Refused> {
     let method = head.fields.only("access-control-request-method");
     let method = method.and_then(|name| Method::from_bytes(name).ok());
-    let mut announced = head.clone();
-    announced.method = method.ok_or((Reason::BadRequest, None))?;
-    if let Some(rule) = rule {
-        clients(&head.fields).into_iter().try_for_each(|client| rule.check(&announced, client))?;
-    }
+    rule.check_request(head, Some(&method.ok_or((Reason::BadRequest, None))?))?;
     head.fields.retain(|name, _| {
         !(rules::is_override_header(name)
             || rules::is(name, AUTHORIZATION.as_bytes())
@@ -185,24 +204,18 @@ mod tests {
 
     #[test]
     fn network_rule_checks_the_reported_client_or_else_every_forwarded_address() {
-        let rule = EndpointRule {
-            endpoint: EndpointPattern::parse("a").unwrap(),
-            access: Access::Public,
-            methods: Vec::new(),
-            paths: Vec::new(),
-            networks: Vec::from(["192.0.2.0/24".parse().unwrap()]),
-        };
-        let (inside, outside) = (Ok(None), Err((Reason::Forbidden, None)));
+        let mut rule = Rule::new(EndpointPattern::parse("a").unwrap(), Authentication::Public);
+        rule.networks.push("192.0.2.0/24".parse().unwrap());
         for (reported, forwarded, allowed) in [
-            (None, "192.0.2.7", &inside),
-            (None, "198.51.100.1", &outside),
-            (None, "", &outside),
+            (None, "192.0.2.7", true),
+            (None, "198.51.100.1", false),
+            (None, "", false),
             // The node is behind a proxy and does not send `X-Pico-Client`.
-            (None, "198.51.100.1, 192.0.2.7", &outside),
-            (None, "192.0.2.8, 192.0.2.7", &inside),
-            (Some("192.0.2.7"), "1.1.1.1, 192.0.2.7, 10.0.0.1", &inside),
-            (Some("198.51.100.1"), "192.0.2.7", &outside),
-            (Some("unknown"), "192.0.2.7", &outside),
+            (None, "198.51.100.1, 192.0.2.7", false),
+            (None, "192.0.2.8, 192.0.2.7", true),
+            (Some("192.0.2.7"), "1.1.1.1, 192.0.2.7, 10.0.0.1", true),
+            (Some("198.51.100.1"), "192.0.2.7", false),
+            (Some("unknown"), "192.0.2.7", false),
         ] {
             let mut fields = Fields::new();
             fields.push(b"X-Forwarded-For", forwarded.as_bytes());
@@ -210,7 +223,11 @@ mod tests {
                 fields.push(b"X-Pico-Client", reported.as_bytes());
             }
             let mut head = RequestHead::new(Method::GET, b"/", fields);
-            assert_eq!(&check(&rule, &mut head), allowed, "{reported:?} {forwarded}");
+            assert_eq!(
+                admit(&rule, &mut head, true, None).is_ok(),
+                allowed,
+                "{reported:?} {forwarded}"
+            );
         }
     }
 }

@@ -1,17 +1,16 @@
 //! The start and end of calls, and the forwarding of responses to the server.
 
-use super::access::{Admitted, Denial};
+use super::access::{Admitted, Denial, Visitor};
 use super::{
     Call, CallId, Calls, DeferredEnd, Examiner, PrefixRewrite, Request, access, capture_start,
     heads, link,
 };
-use crate::access::endpoints::authentication::strip_preflight_response;
 use crate::access::endpoints::passwords::{PasswordCheck, Progress};
+use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::access::endpoints::{Refused, basic_challenge};
 use crate::access::login::{cookie, wire};
 use crate::agent::backends::BackendKey;
 use crate::agent::capture::Direction;
-use crate::agent::gate::Visitor;
 use crate::agent::in_process::client_address;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{ListenerKey, Listeners};
@@ -84,10 +83,9 @@ impl<'a> Callers<'a> {
         let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
         let resumes = is_tcp && crate::protocols::resume::is_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
-        let allowed = if listener.rule.is_some() || listener.gate.is_some() {
-            access::admit(listener, &mut head, end, self.io.wall())
-        } else {
-            Ok(Admitted::default())
+        let allowed = match &listener.rule {
+            Some(rule) => access::admit(rule, &mut head, end, self.io.wall()),
+            None => Ok(Admitted::default()),
         };
         let mut allowed =
             allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| Denial::Rule((why, None))));
@@ -160,9 +158,9 @@ impl<'a> Callers<'a> {
         let Some(call) = self.calls.get_mut(id) else { return false };
         let listener = self.listeners.get(call.route.listener);
         let allows = |rule| {
-            call.request
-                .head()
-                .is_some_and(|head| matches!(access::check(rule, &mut head.clone()), Ok(None)))
+            let admitted =
+                call.request.head().map(|it| access::admit(rule, &mut it.clone(), false, None));
+            matches!(admitted, Some(Ok(Admitted { password: None, .. })))
         };
         let is_admitted = !listener.withdrawn && listener.rule.as_deref().is_none_or(allows);
         if !is_admitted {

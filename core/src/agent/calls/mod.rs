@@ -21,12 +21,12 @@ pub(super) use request::Request;
 use super::backends::{Backend, BackendKey};
 use super::capture::exchange::{Start, copy_request};
 use super::capture::{Direction, Recorder, Tap};
-use super::gate::{Gate, Visitor};
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey};
 use super::options::Options;
 use super::services::Route;
 use super::status::{Outcomes, Status};
+use crate::access::endpoints::Rule;
 use crate::access::endpoints::passwords::Passwords;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::basics::reason::Reason;
@@ -95,8 +95,8 @@ pub(super) struct Call {
     stream: StreamId,
     /// The client of a TCP call, if it is known.
     tcp_client: Option<IpAddr>,
-    /// How the call has passed the listener's gate, or that it is an exempt preflight.
-    visitor: Option<Box<Visitor>>,
+    /// How the call has passed the listener's rule, or that it is an exempt preflight.
+    visitor: Option<Box<access::Visitor>>,
     /// Whether the call carries a resumable connection, whose session counts the transferred bytes.
     pub(super) is_resumable: bool,
     /// The time after which a failure to connect to the service is final.
@@ -170,22 +170,24 @@ impl Calls {
     pub(super) fn denied_by(&self, key: ListenerKey, listener: &Listener) -> Vec<CallId> {
         let (Some(rule), Some(_)) = (&listener.rule, listener.tcp) else { return Vec::new() };
         let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
-        own.filter(|(_, call)| !rule.allows_client(call.tcp_client))
+        own.filter(|(_, call)| rule.check_client(call.tcp_client).is_err())
             .map(|(id, _)| CallId(id))
             .collect()
     }
 
-    /// Returns the calls of a listener's clients that `gate` does not admit.
+    /// Returns the calls of a listener's clients whose credentials `rule` does not accept.
     pub(super) fn barred_by(
         &self,
         key: ListenerKey,
-        gate: &Gate,
+        rule: &Rule,
         now: Option<Wall>,
     ) -> Vec<CallId> {
         let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
-        own.filter(|(_, call)| call.tunnel.is_some() && !gate.admits(call.visitor.as_deref(), now))
-            .map(|(id, _)| CallId(id))
-            .collect()
+        own.filter(|(_, call)| {
+            call.tunnel.is_some() && !access::may_continue(rule, call.visitor.as_deref(), now)
+        })
+        .map(|(id, _)| CallId(id))
+        .collect()
     }
 
     /// Returns the call, if it is still in flight.

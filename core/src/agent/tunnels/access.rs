@@ -1,7 +1,6 @@
 //! Combines a listener's own restrictions with the reports of its nodes (`spec/precedence.md`).
 
 use crate::access::private_link::PrivateLink;
-use crate::agent::gate::Gate;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::basics::id::{Boot, ConnId};
@@ -48,14 +47,10 @@ impl AccessView {
     pub(super) fn new(listener: &Listener) -> Self {
         let private = listener.tcp.filter(|tcp| tcp.private).map(|_| Restriction::Private);
         let own = listener.rule.iter().flat_map(|rule| rule.restrictions()).chain(private);
-        let gate = listener.gate.as_deref().map(|gate| match gate {
-            Gate::Link(_) => Restriction::Link,
-            Gate::Login(_) => Restriction::Login,
-        });
         let link = listener.link().map(|link| {
             Box::new(LinkReport { link: link.clone(), reported: None, wait_until: None })
         });
-        Self { own: own.chain(gate).collect(), link, ..Self::default() }
+        Self { own: own.collect(), link, ..Self::default() }
     }
 
     /// Adopts the restrictions of a listener that has been updated in place.

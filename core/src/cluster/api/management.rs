@@ -1,6 +1,6 @@
 //! The objects of the management API (`spec/management.md`).
 
-use crate::cluster::management::{AccessMode, Scope, TenantLimits};
+use crate::cluster::management::{Scope, TenantLimits};
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -43,32 +43,6 @@ pub struct Credential {
     pub token: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub invite: Option<String>,
-    #[serde(flatten)]
-    pub common: Common,
-}
-
-#[derive(Default, Debug, Serialize, Deserialize)]
-#[serde(default)]
-pub struct Rule {
-    pub endpoint: String,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub access: Option<AccessMode>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub users: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub allow: Vec<String>,
-    #[serde(rename = "public-paths", skip_serializing_if = "Vec::is_empty")]
-    pub public_paths: Vec<String>,
-    #[serde(rename = "cors-preflight", skip_serializing_if = "core::ops::Not::not")]
-    pub cors_preflight: bool,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub methods: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub paths: Vec<String>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub networks: Vec<String>,
-    pub passthrough: bool,
-    pub overridden: bool,
     #[serde(flatten)]
     pub common: Common,
 }

@@ -3,7 +3,8 @@
 //! Records resolve conflicts by wall-clock time, which could undo the removal of access. An entry
 //! therefore has a version vector, and two concurrent versions merge into the access that both allow.
 
-use super::{Credential, Domain, Rule, Tenant};
+use super::{Credential, Domain, Tenant};
+use crate::access::endpoints::keys::RuleKeys;
 use crate::cluster::records::{self, Kind, Record};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -125,7 +126,7 @@ pub fn reconcile(later: &Record, earlier: &Record) -> Option<Vec<u8>> {
     match later.kind {
         Kind::TENANT => merge::<Tenant>(later, earlier),
         Kind::CREDENTIAL => merge::<Credential>(later, earlier),
-        Kind::RULE => merge::<Rule>(later, earlier),
+        Kind::RULE => merge::<RuleKeys>(later, earlier),
         Kind::DOMAIN => merge::<Domain>(later, earlier),
         Kind::USAGE if !later.key.starts_with(b"~") => super::usage::reconcile(later, earlier),
         _ => None,

@@ -1,9 +1,10 @@
 //! Keeps the [`Registry`] in step with the records.
 
 use super::{
-    ActiveCredential, Credential, DomainIndex, Entry, Registry, Rule, Tenant, TenantState, owner,
+    ActiveCredential, Credential, DomainIndex, Entry, Registry, Tenant, TenantState, owner,
 };
 use crate::access::auth::EndpointPattern;
+use crate::access::endpoints::keys::RuleKeys;
 use crate::cluster::records::{self, Kind, Record};
 use alloc::format;
 use alloc::string::String;
@@ -90,12 +91,12 @@ impl Index {
 
     fn apply_rule(&mut self, key: &str, record: &Record) {
         let Ok(pattern) = EndpointPattern::parse(key) else { return };
-        let rule = match Entry::<Rule>::decode(record) {
+        let rule = match Entry::<RuleKeys>::decode(record) {
             Some(entry) => entry.object.filter(|_| entry.generation >= epoch(&self.registry, key)),
-            None => Some(Rule::closed()),
+            None => Some(RuleKeys::closed()),
         };
-        let activate = |rule: Rule| rule.activate(pattern.clone(), self.requires_tokens).ok();
-        let active = rule.and_then(|rule| activate(rule).or_else(|| activate(Rule::closed())));
+        let compile = |rule: RuleKeys| rule.compile(pattern.clone(), self.requires_tokens).ok();
+        let active = rule.and_then(|rule| compile(rule).or_else(|| compile(RuleKeys::closed())));
         let passes_through = active.as_ref().is_some_and(|rule| rule.passthrough);
         self.registry.passthrough.set(key, passes_through.then_some(()));
         self.registry.rules.set(key, active);

@@ -12,11 +12,9 @@ pub(crate) mod grants;
 mod index;
 mod objects;
 mod registry;
-mod rule;
 pub(crate) mod token;
 pub(crate) mod usage;
 
-pub use crate::access::endpoints::managed::ActiveRule;
 pub use domain::Domain;
 pub(crate) use domain_index::DomainIndex;
 pub use entry::reconcile;
@@ -26,4 +24,3 @@ pub(crate) use index::{credential_prefix, epoch, owned_rules};
 pub(crate) use objects::owner_of_key;
 pub use objects::{Credential, Scope, Tenant, TenantLimits, owner, tenant_name};
 pub use registry::{ActiveCredential, Registry, TenantState};
-pub use rule::{AccessMode, Rule};

@@ -1,6 +1,7 @@
-//! Tenants and credentials, as they are stored (`spec/objects.md`).
+//! Tenants, credentials and rules, as they are stored (`spec/objects.md`).
 
 use super::Object;
+use crate::access::endpoints::keys::RuleKeys;
 use crate::cluster::records::Kind;
 use crate::routing::EndpointId;
 use alloc::format;
@@ -123,6 +124,22 @@ impl Object for Credential {
 
     fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
         earlier.and(later)
+    }
+}
+
+impl Object for RuleKeys {
+    const KIND: Kind = Kind::RULE;
+    const NAME: &str = "rule";
+
+    fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
+        if later == earlier {
+            return later;
+        }
+        // After a deletion, the rule for `NAME-*` applies, which can have any restriction.
+        let rule = later.zip(earlier).and_then(|(later, earlier)| later.narrow(earlier));
+        let mut rule = rule.unwrap_or_else(Self::closed);
+        rule.conflict = true;
+        Some(rule)
     }
 }
 

@@ -1,8 +1,9 @@
 //! The managed objects that are in effect.
 
-use super::{ActiveRule, Scope, TenantLimits, owner};
+use super::{Scope, TenantLimits, owner};
 use crate::access::auth::EndpointPattern;
-use crate::access::endpoints::managed;
+use crate::access::endpoints::Rule;
+use crate::access::endpoints::rules::find_managed;
 use crate::basics::shared_map::SharedMap;
 use crate::routing::EndpointId;
 use alloc::string::String;
@@ -24,7 +25,7 @@ pub struct Registry {
     /// The keys of the credentials that were deleted, alone or with their tenant.
     pub deleted_credentials: SharedMap<()>,
     /// The rules, by endpoint ID or by the pattern `NAME-*`.
-    pub rules: SharedMap<ActiveRule>,
+    pub rules: SharedMap<Rule>,
     /// The keys of the rules that enable TLS passthrough.
     pub passthrough: SharedMap<()>,
     /// The endpoint of each custom domain.
@@ -79,8 +80,8 @@ impl Registry {
     }
 
     /// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.
-    pub fn rule(&self, endpoint: &str) -> Option<&ActiveRule> {
-        managed::find(&self.rules, endpoint)
+    pub fn rule(&self, endpoint: &str) -> Option<&Rule> {
+        find_managed(&self.rules, endpoint)
     }
 
     /// Returns whether an endpoint belongs to a suspended tenant.

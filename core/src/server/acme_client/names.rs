@@ -1,6 +1,5 @@
 //! Determines the names that need automatic certificates, and their challenges.
 
-use crate::access::endpoints::passthrough;
 use crate::cluster::acme::{Method, Wanted, certificate_name, is_private};
 use crate::server::snapshot::Snapshot;
 use alloc::collections::BTreeSet;
@@ -35,11 +34,11 @@ impl Names {
             let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
             covered.contains(host) || wildcard.is_some_and(|wildcard| covered.contains(&*wildcard))
         };
-        let managed = snapshot.registry.reached.iter().filter_map(|(host, endpoint)| {
+        let hosts = snapshot.rules.exact_hosts().chain(snapshot.registry.reached.iter());
+        let hosts = hosts.filter_map(|(host, endpoint)| {
             let endpoint = snapshot.rules.hosts.in_file(host).unwrap_or(endpoint);
-            (!passthrough::applies(&snapshot.rules, endpoint)).then_some(host)
+            (!snapshot.rules.passes_through(endpoint)).then_some(host)
         });
-        let hosts = passthrough::terminated_hosts(&snapshot.rules).chain(managed);
         let hosts = hosts.filter(|host| !is_covered(host));
         let (fit, unfit): (BTreeSet<_>, _) = hosts.map(String::from).partition(|host| {
             certificate_name(host).is_ok() && !(self.has_public_ca && is_private(host))

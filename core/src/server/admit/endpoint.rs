@@ -3,8 +3,9 @@
 use super::{Admission, TOKEN_FIELD};
 use crate::access::auth::{EndpointPattern, Token};
 use crate::access::endpoints::passwords::PasswordCheck;
+use crate::access::endpoints::rule::strip_overrides;
 use crate::access::endpoints::{
-    Access, EndpointRule, Lookup, Refused, basic_challenge, basic_credentials, look_up, passthrough,
+    Authentication, Lookup, Refused, Rule, basic_challenge, basic_credentials, look_up,
 };
 use crate::access::login::wire;
 use crate::access::quotas::Quota;
@@ -72,8 +73,7 @@ impl Admission {
     pub(in crate::server) fn challenge(&self, head: &RequestHead) -> Option<Result<Reply, Reason>> {
         let public = self.settings.public_url.as_ref();
         // A service behind TLS passthrough needs a certificate of its own.
-        let is_exempt =
-            |host: &str| passthrough::select(&self.snapshot.rules, public, host).is_some();
+        let is_exempt = |host: &str| self.snapshot.rules.select_passthrough(public, host).is_some();
         Some(match self.snapshot.challenges.as_ref()?.decide(head, is_exempt)? {
             Verdict::Answer(text) => Ok(answer::plain(200, text)),
             Verdict::Refuse => Err(Reason::NotFound),
@@ -101,16 +101,14 @@ impl Admission {
             _ if self.snapshot.registry.is_pending => Err(NOT_READY),
             (Ok(endpoint), _) if self.snapshot.registry.suspends(endpoint) => Err(SUSPENDED),
             // This precedes the rule's checks, because a client repeats the request only after 421.
-            (Ok(endpoint), Some(_)) if passthrough::applies(&self.snapshot.rules, endpoint) => {
+            (Ok(endpoint), Some(_)) if self.snapshot.rules.passes_through(endpoint) => {
                 Err(without_rule(Reason::Misdirected))
             }
             (Ok(endpoint), Some(rule)) => self.by_http_rule(rule, endpoint, head, peer, known),
             (Ok(_), None) | (Err(_), _) => self.by_token(head, known),
         };
         // The node's password must not reach the agent.
-        if rule.is_some_and(|rule| matches!(rule.access, Access::Basic(_)))
-            && endpoint.as_ref().is_ok_and(|id| self.snapshot.rules.allow_list(id).is_none())
-        {
+        if rule.is_some_and(|rule| matches!(rule.authentication, Authentication::Basic(_))) {
             head.fields.retain(|name, _| !name.eq_ignore_ascii_case(TOKEN_FIELD.as_bytes()));
         }
         CheckedRequest { endpoint, credentials }
@@ -126,7 +124,8 @@ impl Admission {
     ) -> Result<Credentials, Refusal> {
         let rule = self.snapshot.rules.of(endpoint);
         if head.method == Method::CONNECT {
-            let wants_password = rule.is_some_and(|rule| matches!(rule.access, Access::Basic(_)));
+            let wants_password =
+                rule.is_some_and(|rule| matches!(rule.authentication, Authentication::Basic(_)));
             use_proxy_credentials(&mut head.fields, wants_password);
         }
         let required = match rule {
@@ -137,8 +136,8 @@ impl Admission {
                 let rule = Some((rule.endpoint.clone(), client));
                 Err(Refusal { reason: Reason::Forbidden, rule, hint: None, text: None })
             }
-            Some(rule) if self.snapshot.rules.allow_list(endpoint).is_some() => {
-                self.by_login_rule(rule, head, peer, known).and_then(without_browser)
+            Some(rule) if rule.allow_list().is_some() => {
+                self.by_rule(rule, endpoint, head, peer, known).and_then(without_browser)
             }
             Some(rule) => self.by_rule(rule, endpoint, head, peer, known),
             None => self.by_token(head, known),
@@ -156,7 +155,7 @@ impl Admission {
     /// Returns whether a rule of the management API applies to the endpoint with this routing key.
     pub(in crate::server) fn has_managed_rule(&self, key: &EndpointId) -> bool {
         let id = key.tcp_name().unwrap_or(key.as_str());
-        self.snapshot.registry.rule(id).is_some() && !self.snapshot.rules.covers(id)
+        self.snapshot.registry.rule(id).is_some() && self.snapshot.rules.in_file(id).is_none()
     }
 
     /// Returns the address whose rate limit a request counts against, or `None` if there is no
@@ -179,69 +178,37 @@ impl Admission {
     /// Applies a rule with the exceptions that only HTTP requests have.
     fn by_http_rule(
         &self,
-        rule: &EndpointRule,
+        rule: &Rule,
         endpoint: &EndpointId,
         head: &mut RequestHead,
         peer: IpAddr,
         known: Option<&Token>,
     ) -> Result<Credentials, Refusal> {
-        if let Some(keys) = self.snapshot.rules.authentication(endpoint) {
-            if keys.allow.is_some() {
-                // Not even a trusted proxy can name the user of such an endpoint.
-                wire::set_forwarded(&mut head.fields, None);
+        if rule.allow_list().is_some() {
+            // Not even a trusted proxy can name the user of such an endpoint.
+            wire::set_forwarded(&mut head.fields, None);
+        }
+        let is_preflight = rule.admits_preflight(head);
+        if (is_preflight || rule.has_public_path(head))
+            && rule.check_client(self.settings.client(peer, &head.fields)).is_ok()
+            && rule.check_request(head, Some(&head.method).filter(|_| !is_preflight)).is_ok()
+        {
+            strip_overrides(&mut head.fields);
+            // Browsers also send the node's password to public paths.
+            if let Authentication::Basic(users) = &rule.authentication
+                && let Some(text) = basic_credentials(&head.fields, "authorization")
+                && !matches!(look_up(users, &text, &rule.endpoint), Lookup::Rejected)
+            {
+                head.fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
             }
-            let is_allowed = match rule.check(head, self.settings.client(peer, &head.fields)) {
-                Ok(()) => true,
-                Err((reason, _)) => {
-                    reason == Reason::MethodNotAllowed && keys.admits_preflight(head)
-                }
-            };
-            if is_allowed && keys.exempt(head) {
-                // Browsers also send the node's password to public paths.
-                if let Access::Basic(users) = &rule.access
-                    && let Some(text) = basic_credentials(&head.fields, "authorization")
-                    && !matches!(look_up(users, &text, &rule.endpoint), Lookup::Rejected)
-                {
-                    head.fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
-                }
-                return Ok(Credentials::NotRequired);
-            }
-            if keys.allow.is_some() {
-                return self.by_login_rule(rule, head, peer, known);
-            }
+            return Ok(Credentials::NotRequired);
         }
         self.by_rule(rule, endpoint, head, peer, known)
     }
 
-    /// Applies a rule with `access: login`, which also admits client tokens.
-    fn by_login_rule(
-        &self,
-        rule: &EndpointRule,
-        head: &mut RequestHead,
-        peer: IpAddr,
-        known: Option<&Token>,
-    ) -> Result<Credentials, Refusal> {
-        let client = self.settings.client(peer, &head.fields);
-        let refusal = |(reason, hint): Refused| {
-            let rule = Some((rule.endpoint.clone(), client.unwrap_or(peer)));
-            Refusal { reason, rule, hint, text: None }
-        };
-        rule.check(head, client).map_err(refusal)?;
-        rule.strip_overrides(&mut head.fields);
-        // A port that requires no tokens cannot verify any.
-        let token = self.token(Port::Proxy, &head.fields, known).ok().flatten();
-        Ok(match token {
-            Some(token) if head.fields.get(TOKEN_FIELD).is_some() => Credentials::Token(token),
-            token => {
-                let refusal = refusal((Reason::Unauthenticated, None));
-                Credentials::Login(Box::new(LoginRequired { token, refusal }))
-            }
-        })
-    }
-
     fn by_rule(
         &self,
-        rule: &EndpointRule,
+        rule: &Rule,
         endpoint: &EndpointId,
         head: &mut RequestHead,
         peer: IpAddr,
@@ -252,12 +219,28 @@ impl Admission {
             let rule = Some((rule.endpoint.clone(), client.unwrap_or(peer)));
             Refusal { reason, rule, hint, text: None }
         };
-        rule.check(head, client).map_err(refusal)?;
-        rule.strip_overrides(&mut head.fields);
-        match &rule.access {
-            Access::Public => Ok(Credentials::NotRequired),
-            Access::Token => self.by_token(head, known),
-            Access::Basic(users) => {
+        rule.check_client(client).map_err(refusal)?;
+        rule.check_request(head, Some(&head.method)).map_err(refusal)?;
+        if rule.needs_http() {
+            strip_overrides(&mut head.fields);
+        }
+        match &rule.authentication {
+            Authentication::Public => Ok(Credentials::NotRequired),
+            Authentication::Token => self.by_token(head, known),
+            Authentication::Link(_) => Err(refusal((Reason::Forbidden, None))),
+            // A port that requires no tokens cannot verify any.
+            Authentication::Login(_) => {
+                Ok(match self.token(Port::Proxy, &head.fields, known).ok().flatten() {
+                    Some(token) if head.fields.get(TOKEN_FIELD).is_some() => {
+                        Credentials::Token(token)
+                    }
+                    token => {
+                        let refusal = refusal((Reason::Unauthenticated, None));
+                        Credentials::Login(Box::new(LoginRequired { token, refusal }))
+                    }
+                })
+            }
+            Authentication::Basic(users) => {
                 let is_own = head.fields.get(TOKEN_FIELD).is_some();
                 let text = basic_credentials(
                     &head.fields,

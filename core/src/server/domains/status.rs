@@ -3,7 +3,6 @@
 use super::Checker;
 use super::certificates::Coverage;
 use super::site::proof_name;
-use crate::access::endpoints::passthrough;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::{DnsRecord, Domain};
 use crate::cluster::management::domain::Reach;
@@ -55,7 +54,7 @@ impl Checker {
             let missing_records = [record(host, "CNAME", target)].into();
             return Domain { missing_records, ..status(state, &why) };
         }
-        if passthrough::applies(&snapshot.rules, endpoint) {
+        if snapshot.rules.passes_through(endpoint) {
             return status(ACTIVE, "the domain is ready, and the service provides its certificate");
         }
         match self.certificates.coverage(host, &snapshot.certificate_files, (now, request.unix)) {

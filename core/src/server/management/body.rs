@@ -63,25 +63,18 @@ impl Body {
         serde_json::from_value(value).map_err(|_| self.invalid(name, expected))
     }
 
-    /// Removes a field that is one string or a list of strings. The list must not be empty, because
-    /// treating it as absent would silently remove a restriction.
-    pub(super) fn list(&mut self, name: &'static str) -> Result<Vec<String>, Error> {
-        self.list_with_hint(name, "omit the field to allow all")
-    }
-
-    /// Like [`Self::list`], with other advice for an empty list.
-    pub(super) fn list_with_hint(
+    /// Removes a field that is one string or a list of strings. An empty list is the error `empty`,
+    /// because treating it as absent would silently remove a restriction.
+    pub(super) fn list_or(
         &mut self,
         name: &'static str,
-        hint: &str,
+        empty: &str,
     ) -> Result<Vec<String>, Error> {
         if let Some(single @ Value::String(_)) = self.fields.get_mut(name) {
             *single = Value::from([single.take()]);
         }
         match self.take::<Vec<String>>(name, "a list of strings")? {
-            Some(all) if all.is_empty() => {
-                Err(self.invalid(name, &format!("at least one item; {hint}")))
-            }
+            Some(all) if all.is_empty() => Err(Error::invalid(name, empty)),
             all => Ok(all.unwrap_or_default()),
         }
     }

@@ -123,7 +123,8 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
     let mut body = Body::parse(&tx.request.body)?;
     let description = description(&mut body)?;
     let scope = body.take("scope", "connect or manage")?.unwrap_or_default();
-    let given = body.list("endpoints")?;
+    let given =
+        body.list_or("endpoints", "expected at least one item; omit the field to allow all")?;
     let (lifetime, unix) = (body.positive("lifetime", LIFETIME_MAX)?, tx.request.unix);
     let expires = match (body.take::<u64>("expires", "a time in Unix seconds")?, lifetime) {
         (Some(_), Some(_)) => Err("cannot be combined with lifetime"),

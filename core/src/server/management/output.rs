@@ -33,8 +33,7 @@ pub(in crate::server) struct Error {
 impl Output {
     /// Creates a 200 response from a value that serializes as a JSON object.
     pub(super) fn new(value: &impl Serialize) -> Self {
-        let fields = if let Value::Object(fields) = json!(value) { fields } else { Map::new() };
-        Self { status: 200, fields, raw: None }
+        Self { status: 200, fields: super::transaction::fields(value), raw: None }
     }
 
     /// Creates a response in another format than JSON.

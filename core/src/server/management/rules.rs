@@ -1,11 +1,11 @@
 //! The routes under `/rules`.
 
-use super::transaction::common;
+use super::transaction::{common, fields};
 use super::{Body, Error, Output, Transaction};
 use crate::access::auth::EndpointPattern;
+use crate::access::endpoints::keys::{AccessMode, KEYS, RuleKeys};
 use crate::access::endpoints::users::stored_password;
-use crate::cluster::api::management as api;
-use crate::cluster::management::{AccessMode, Entry, Rule, owned_rules, owner};
+use crate::cluster::management::{Entry, owned_rules, owner};
 use crate::cluster::records::{Kind, NEVER, Record};
 use crate::interface::host::Port;
 use alloc::collections::BTreeMap;
@@ -13,6 +13,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
 use serde::Deserialize;
+use serde_json::{Map, Value, json};
 
 /// The forms of the `users` field. An item of the list is `NAME:PASSWORD`, or only the name of a
 /// user who keeps the current password.
@@ -54,9 +55,10 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         return Err(Error::invalid("body", "expected a JSON object with the keys of the rule"));
     }
     body.repeated("endpoint", key)?;
-    let rule = parse(body, entry.object.as_ref())?;
-    let active = rule.activate(pattern.clone(), tx.node.settings.tokens.contains(&Port::Proxy));
-    active.map_err(|why| Error::new(400, "invalid_field", why))?;
+    let mut rule = parse(body, entry.object.as_ref())?;
+    let requires_tokens = tx.node.settings.tokens.contains(&Port::Proxy);
+    let valid = rule.validate(pattern.clone(), !rule.users.is_empty(), requires_tokens);
+    valid.map_err(|invalid| Error::invalid(invalid.key, invalid.why))?;
     let is_new = entry.object.is_none();
     if is_new {
         let all = owned_rules(tx.records, owner(key), "").filter(|it| it.expires == NEVER);
@@ -87,45 +89,42 @@ fn named(tx: &Transaction<'_>) -> Result<EndpointPattern, Error> {
 }
 
 /// Returns the entry of a rule, without the rule if it belonged to a deleted tenant.
-fn read(tx: &Transaction<'_>, key: &str) -> Entry<Rule> {
+fn read(tx: &Transaction<'_>, key: &str) -> Entry<RuleKeys> {
     let (entry, generation) = (Entry::read(tx.records, key), tx.epoch(key));
     if entry.generation < generation { Entry { generation, object: None, ..entry } } else { entry }
 }
 
-fn parse(mut body: Body, current: Option<&Rule>) -> Result<Rule, Error> {
+fn parse(mut body: Body, current: Option<&RuleKeys>) -> Result<RuleKeys, Error> {
     for (field, fix) in [("hosts", "use PUT /domains/NAME"), ("users-file", "list them in users")] {
         if body.has(field) {
             return Err(Error::invalid(field, format!("exists only in the endpoints file; {fix}")));
         }
     }
-    let access = body.take("access", "token, public, basic or login")?;
-    let given = body.take("users", r#"{"NAME": "PASSWORD"} or ["NAME:PASSWORD"]"#)?;
-    let allow = body.list_with_hint("allow", "without a list, every account could log in")?;
-    let access = access
-        .or(given.as_ref().map(|_| AccessMode::Basic))
-        .or((!allow.is_empty()).then_some(AccessMode::Login));
-    let users = given.map(|given| users(given, current)).transpose();
-    let rule = Rule {
-        access,
-        users: users.map_err(|why| Error::invalid("users", why))?.unwrap_or_default(),
-        allow,
-        public_paths: body.list_with_hint("public-paths", "omit the field to have none")?,
-        cors_preflight: body.take("cors-preflight", "true or false")?.unwrap_or_default(),
-        methods: body.list("methods")?.iter().map(|it| it.to_ascii_uppercase()).collect(),
-        paths: body.list("paths")?,
-        networks: body.list("networks")?,
-        passthrough: body.take("passthrough", "true or false")?.unwrap_or_default(),
-        conflict: false,
-    };
-    body.finish(&["overridden"])?;
-    if access == Some(AccessMode::Basic) && rule.users.is_empty() {
-        return Err(Error::invalid("users", "expected at least one user, because access is basic"));
+    let mut rule = RuleKeys::default();
+    rule.access = body.take("access", "token, public, basic or login")?;
+    if let Some(given) = body.take("users", r#"{"NAME": "PASSWORD"} or ["NAME:PASSWORD"]"#)? {
+        rule.users = users(given, current).map_err(|why| Error::invalid("users", why))?;
+        rule.access.get_or_insert(AccessMode::Basic);
     }
-    Ok(rule)
+    for key in KEYS {
+        let items = match key.placeholder() {
+            Some(_) => body.list_or(key.name, key.empty())?,
+            None => Vec::from_iter(
+                body.take(key.name, "true or false")?.map(|it: bool| format!("{it}")),
+            ),
+        };
+        for item in items {
+            key.set(&mut rule, &item).map_err(|why| Error::invalid(key.name, why))?;
+        }
+    }
+    body.finish(&["overridden"]).map(|()| rule)
 }
 
 /// Returns the hash of each user's password. No error quotes the input, which can be a password.
-fn users(given: GivenUsers, current: Option<&Rule>) -> Result<BTreeMap<String, String>, String> {
+fn users(
+    given: GivenUsers,
+    current: Option<&RuleKeys>,
+) -> Result<BTreeMap<String, String>, String> {
     let lines = match given {
         GivenUsers::Map(all) if all.keys().any(|name| name.contains(':')) => {
             return Err("a name cannot contain a colon".into());
@@ -157,28 +156,26 @@ fn missing(key: &str) -> Error {
     Error::not_found("rule for", key)
 }
 
-fn view(tx: &Transaction<'_>, key: &str, entry: Entry<Rule>) -> Result<api::Rule, Error> {
+/// Returns the fields of a rule in a response, which names its users without their hashes.
+fn view(
+    tx: &Transaction<'_>,
+    key: &str,
+    entry: Entry<RuleKeys>,
+) -> Result<Map<String, Value>, Error> {
     let mut common = common(&entry);
     let rule = entry.object.ok_or_else(|| missing(key))?;
-    let overridden = tx.node.snapshot.rules.covers(key);
+    let overridden = tx.node.snapshot.rules.in_file(key).is_some();
     common.warnings.extend(overridden.then(|| OVERRIDDEN.into()));
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
     common.warnings.extend(lacks_provider.then(|| NO_PROVIDER.into()));
     common.warnings.extend(rule.conflict.then(|| CONFLICT.into()));
-    Ok(api::Rule {
-        endpoint: key.into(),
-        access: rule.access,
-        users: rule.users.into_keys().collect(),
-        allow: rule.allow,
-        public_paths: rule.public_paths,
-        cors_preflight: rule.cors_preflight,
-        methods: rule.methods,
-        paths: rule.paths,
-        networks: rule.networks,
-        passthrough: rule.passthrough,
-        overridden,
-        common,
-    })
+    let mut all =
+        fields(&json!({ "endpoint": key, "overridden": overridden, "passthrough": false }));
+    all.extend(
+        fields(&rule).into_iter().filter(|(name, _)| name != "conflict").chain(fields(&common)),
+    );
+    all.entry("users").and_modify(|users| *users = rule.users.into_keys().collect());
+    Ok(all)
 }
 
 const OVERRIDDEN: &str =

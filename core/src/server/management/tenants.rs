@@ -2,11 +2,11 @@
 
 use super::transaction::common;
 use super::{Error, Output, Transaction, last_use};
+use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::wall::Wall;
 use crate::cluster::api::management as api;
 use crate::cluster::management::{
-    Credential, Entry, Object, Rule, Tenant, TenantLimits, credential_prefix, owned_rules,
-    tenant_name,
+    Credential, Entry, Object, Tenant, TenantLimits, credential_prefix, owned_rules, tenant_name,
 };
 use crate::cluster::records::{Kind, Record};
 use alloc::format;
@@ -81,7 +81,7 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         }
         erase::<Credential>(tx, &credentials, entry.generation);
         // In the new epoch, these entries would conflict with the rules of the name's next tenant.
-        erase::<Rule>(tx, &rules, entry.generation - 1);
+        erase::<RuleKeys>(tx, &rules, entry.generation - 1);
         super::domains::erase(tx, &name);
         // The next request can assign one of the domains on another node.
         tx.written.retain(|record| [Kind::TENANT, Kind::DOMAIN].contains(&record.kind));

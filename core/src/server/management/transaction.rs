@@ -268,7 +268,8 @@ pub(super) fn common<T: Object>(entry: &Entry<T>) -> Common {
     Common { created: entry.created, updated: entry.updated, etag, warnings: Vec::new() }
 }
 
-fn fields(object: &impl Serialize) -> Map<String, Value> {
+/// Returns the fields of a value that serializes as a JSON object.
+pub(super) fn fields(object: &impl Serialize) -> Map<String, Value> {
     if let Value::Object(fields) = json!(object) { fields } else { Map::new() }
 }
 

@@ -2,7 +2,7 @@
 //! and reports to agents who can reach them (`spec/precedence.md`).
 
 use super::Node;
-use crate::access::endpoints::{Access, EndpointRule, passthrough};
+use crate::access::endpoints::{Authentication, Rule};
 use crate::basics::id::Boot;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -277,11 +277,10 @@ impl Node {
     fn restrictions(&self, key: &EndpointId) -> Vec<Restriction> {
         let (id, is_tcp) = (key.without_protocol(), key.tcp_name().is_some());
         let rule = self.snapshot.rules.of(&id);
-        let passes_through = passthrough::applies(&self.snapshot.rules, &id);
-        let is_blocked =
-            if is_tcp { rule.is_some_and(EndpointRule::needs_http) } else { passes_through };
+        let passes_through = self.snapshot.rules.passes_through(&id);
+        let is_blocked = if is_tcp { rule.is_some_and(Rule::needs_http) } else { passes_through };
         let needs_token = self.settings.tokens.contains(&Port::Proxy)
-            && rule.is_none_or(|rule| rule.access == Access::Token);
+            && rule.is_none_or(|rule| rule.authentication == Authentication::Token);
         let has_port = || self.options.fixed_ports.iter().any(|(_, other)| *other == id);
         let needs_certificate =
             self.options.proxy_requires_certificate && !(is_tcp && (passes_through || has_port()));
@@ -290,14 +289,10 @@ impl Node {
             needs_token.then_some(Restriction::Token),
             needs_certificate.then_some(Restriction::Certificate),
         ];
-        let of_rule = rule.into_iter().flat_map(EndpointRule::restrictions);
-        // A rule with login has the form of a password without users.
-        let has_login = self.snapshot.rules.allow_list(&id).is_some();
-        let of_rule = of_rule.map(|it| match (it == Restriction::Password && has_login, is_tcp) {
-            (true, true) => Restriction::Token,
-            (true, false) => Restriction::Login,
-            (false, _) => it,
-        });
+        let of_rule = rule.into_iter().flat_map(Rule::restrictions);
+        // A TCP client passes a login only with a token.
+        let of_rule = of_rule
+            .map(|it| if is_tcp && it == Restriction::Login { Restriction::Token } else { it });
         of_port.into_iter().flatten().chain(of_rule).collect()
     }
 }

@@ -33,7 +33,7 @@ impl Worker {
         }
         let Self { refusals, snapshot, conns, .. } = self;
         refusals.retain_rules(|rule| {
-            snapshot.rules.covers(rule) || snapshot.registry.rules.get(rule).is_some()
+            snapshot.rules.in_file(rule).is_some() || snapshot.registry.rules.get(rule).is_some()
         });
         for conn in conns.ids().collect::<Vec<_>>() {
             if let Some(entry) = conns.get_mut(conn) {

@@ -83,13 +83,16 @@ fn a_reloaded_rule_applies_to_a_suspended_connection() {
         let mut held = Held::new();
         held.interrupt(Reason::Draining);
         let mut new = options(None).listeners.remove(0);
-        new.rule = Some(EndpointRule {
-            endpoint: EndpointPattern::from(&new.endpoint),
-            access: Access::Public,
-            methods: Vec::new(),
-            paths: Vec::new(),
-            networks: vec![network.parse().unwrap()],
-        });
+        new.rule = Some(
+            EndpointRule {
+                endpoint: EndpointPattern::from(&new.endpoint),
+                access: Access::Public,
+                methods: Vec::new(),
+                paths: Vec::new(),
+                networks: vec![network.parse().unwrap()],
+            }
+            .into(),
+        );
         held.rig.input(Input::Letter(Message::replace_listener(ListenerId(0), new).unwrap()));
         assert_eq!((&*held.resume(1), held.was_reset()), (answer, answer != "101"));
     }

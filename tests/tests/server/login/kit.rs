@@ -4,12 +4,12 @@ use crate::server::kit::{Agent, At, Cluster, Rig, boot};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::Wall;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern, Users};
+use pico_core::endpoints::PathPattern;
 use pico_core::head::RequestHead;
 use pico_core::host::{Action, Address, Input, Port};
 use pico_core::id::StreamId;
-use pico_core::internal::authentication::{Authentication, configure};
 use pico_core::internal::login::{self, AllowList, Failure, Identity, Redemption};
+use pico_core::internal::rules::{Authentication, Rule, Rules};
 use pico_core::internal::server::{Message, Options, ToDriver, ToNode};
 use pico_core::routing::{Hosts, PublicUrl};
 use pico_core::server::Settings;
@@ -65,7 +65,7 @@ impl World {
                 node_id: format!("n{at}"),
                 boot: boot(at),
                 public_url: PublicUrl::parse("https://*.example.com"),
-                endpoints: rules(&["*@example.com", "group:support"]),
+                endpoints: Arc::new(Rules::clone(&rules(&["*@example.com", "group:support"])).into()),
                 ..Settings::default()
             };
             let mut options = Options::default();
@@ -269,22 +269,14 @@ pub(super) fn settings_with(secrets: &[&str]) -> login::Settings {
 }
 
 /// Returns login rules for `app`, with public paths and preflights, and for `wiki`, without them.
-pub(super) fn rules(allow: &[&str]) -> Arc<EndpointRules> {
-    let rule = |endpoint| EndpointRule {
-        endpoint: EndpointPattern::parse(endpoint).unwrap(),
-        access: Access::Basic(Users::default()),
-        methods: Vec::new(),
-        paths: Vec::new(),
-        networks: Vec::new(),
-    };
+pub(super) fn rules(allow: &[&str]) -> Arc<Rules> {
+    let login = Authentication::Login(AllowList::parse(allow.iter().copied()).unwrap().into());
+    let rule = |endpoint| Rule::new(EndpointPattern::parse(endpoint).unwrap(), login.clone());
     let mut hosts = Hosts::default();
     hosts.add(CUSTOM, &"app".parse().unwrap()).unwrap();
-    let allow = Some(AllowList::parse(allow.iter().copied()).unwrap());
-    let plain = Authentication { allow, ..Authentication::default() };
     let public_paths = ["/hooks/*", "/pico/*"].map(|it| PathPattern::parse(it).unwrap()).into();
-    let open = Authentication { public_paths, cors_preflight: true, ..plain.clone() };
-    let rules = EndpointRules::new(vec![rule("app"), rule("wiki")], hosts);
-    Arc::new(configure(rules, [(0, open), (1, plain)].into()))
+    let open = Rule { public_paths, cors_preflight: true, ..rule("app") };
+    Arc::new(Rules::new(vec![open, rule("wiki")], hosts))
 }
 
 /// Returns the user with this address, whose subject is `id-` and the part before the `@`.

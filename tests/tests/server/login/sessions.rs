@@ -48,7 +48,7 @@ fn session_opens_no_other_host_or_endpoint() {
     world.log_in(CUSTOM, &ann());
     let mut hosts = Hosts::default();
     hosts.add(CUSTOM, &"dev".parse().unwrap()).unwrap();
-    world.tell_nodes(&ToNode::Rules(Arc::new(EndpointRules::new(Vec::new(), hosts))));
+    world.tell_nodes(&ToNode::Rules(EndpointRules::new(Vec::new(), hosts).rules()));
     assert!(world.call(&format!("GET https://{CUSTOM}/"), "").values("identity").is_empty());
 }
 
@@ -313,8 +313,8 @@ fn rule_that_replaces_the_login_with_other_credentials_closes_websockets() {
         world.log_in(APP, &ann());
         let socket = world.open_websocket(APP);
         let old = rules(&["ann@example.com"]).of(&"app".parse().unwrap()).unwrap().clone();
-        let new = access.map(|access| EndpointRule { access, ..old }).into_iter().collect();
-        world.tell_nodes(&ToNode::Rules(Arc::new(EndpointRules::new(new, Hosts::default()))));
+        let new = access.map(|access| EndpointRule { access, ..old.into() }).into_iter().collect();
+        world.tell_nodes(&ToNode::Rules(EndpointRules::new(new, Hosts::default()).rules()));
         assert_eq!(world.is_open(&socket), stays_open, "{case}");
     }
 }

@@ -1,30 +1,22 @@
 //! Access rules that the agent enforces in front of its services (`spec/access.md`).
 
 use super::Agent;
-use super::gates::GateKeys;
-use crate::config::endpoints::unrestricted;
 use crate::config::listener_item::ListenerItem;
 use crate::config::tls::file;
 use crate::config::users::read_users_file;
-use crate::config::value::{append, flag, long_duration, networks};
-use http::Method;
-use ipnet::IpNet;
-use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule, PathPattern, Users};
-use pico_core::internal::login::AllowList;
+use crate::config::value::{flag, long_duration};
+use pico_core::endpoints::Users;
 use pico_core::internal::passwords::add_user;
-use pico_core::internal::rule_values::{add_method, path};
+use pico_core::internal::rules::{Authentication, Key, RuleKeys};
 use pico_core::routing::EndpointId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The access restrictions for one service. An empty field imposes no restriction.
+/// The `access` keys of one service.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct ServiceAccess {
-    methods: Vec<Method>,
-    paths: Vec<PathPattern>,
-    networks: Vec<IpNet>,
+    keys: RuleKeys,
     users_file: Option<PathBuf>,
     /// The users from the command line, which exclude `users_file`.
     users: Option<Users>,
@@ -32,8 +24,6 @@ pub(crate) struct ServiceAccess {
     /// have opened its link.
     pub(super) private: bool,
     link_lifetime: Option<Duration>,
-    allow: Option<AllowList>,
-    cors_preflight: bool,
 }
 
 impl Agent {
@@ -44,10 +34,12 @@ impl Agent {
         key: &str,
         mut values: impl Iterator<Item = &'a str>,
     ) -> Result<(), String> {
-        if key == "allow" {
-            return AllowList::parse(values).map(|list| self.access.allow = Some(list));
-        }
-        values.try_for_each(|text| self.access.set(key, text))
+        let listed = Key::find(key);
+        listed.inspect(|key| key.unset(&mut self.access.keys));
+        values.try_for_each(|text| match listed {
+            Some(key) => key.set(&mut self.access.keys, text),
+            None => self.access.set(key, text),
+        })
     }
 
     /// Applies `access` to the HTTP listener that is added next. An error starts with its key.
@@ -56,9 +48,39 @@ impl Agent {
         access: &ServiceAccess,
         endpoint: &EndpointId,
     ) -> Result<(), String> {
-        let (keys, rule) = (access.gate_keys()?, access.rule(endpoint, &mut self.users)?);
-        self.settings.service_rules.push(rule);
-        self.gates.add(self.settings.listeners.len(), endpoint, keys)
+        let conflict = match (access.private, access.has("allow"), access.has("users-file")) {
+            (true, true, _) => "private: conflicts with access.allow (--allow)",
+            (true, false, true) => "private: conflicts with a password (users-file, --basic-auth)",
+            (false, true, true) => "allow: conflicts with a password (users-file, --basic-auth)",
+            _ => {
+                let link = access.private.then(|| access.link_lifetime.unwrap_or(LINK_LIFETIME));
+                return self.guard(access, endpoint, link);
+            }
+        };
+        Err(format!("{conflict}; set only one of them"))
+    }
+
+    /// Gives the listener that is added next its rule, and a private link with the lifetime `link`.
+    pub(super) fn guard(
+        &mut self,
+        access: &ServiceAccess,
+        endpoint: &EndpointId,
+        link: Option<Duration>,
+    ) -> Result<(), String> {
+        if let Some(file) = access.users_file.as_ref().filter(|it| !self.users.contains_key(*it)) {
+            let users = read_users_file(file).map_err(|why| format!("users-file: {why}"))?;
+            self.users.insert(file.clone(), users);
+        }
+        let users = access.users_file.as_ref().and_then(|file| self.users.get(file));
+        let users = users.or(access.users.as_ref()).cloned();
+        let rule = access.keys.clone().validate(endpoint.into(), users.is_some(), false);
+        let mut rule = rule.map_err(|why| why.to_string())?;
+        if !access.has("allow") {
+            rule.authentication = users.map_or(Authentication::Public, Authentication::Basic);
+        }
+        let released = self.gates.add(self.settings.listeners.len(), rule, link)?;
+        self.settings.service_rules.push(released);
+        Ok(())
     }
 
     /// Requires HTTP Basic authentication for the listener that is set next, and accepts
@@ -81,18 +103,14 @@ impl Agent {
 impl ServiceAccess {
     /// Applies one value of an `access` key. A list is extended, and an empty value clears the key.
     pub(super) fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
-        match (key, text) {
-            ("methods", "") => self.methods.clear(),
-            ("methods", _) => add_method(&mut self.methods, text)?,
-            ("paths", "") => self.paths.clear(),
-            ("paths", _) => self.paths.push(path(text)?),
-            ("networks", _) => append(&mut self.networks, text, networks)?,
-            ("private", _) => self.private = flag(text)?,
-            ("link-lifetime", _) => self.link_lifetime = Some(long_duration(text)?),
-            ("allow", "") => self.allow = None,
-            ("allow", _) => self.allow.get_or_insert_default().add(text)?,
-            ("cors-preflight", _) => self.cors_preflight = flag(text)?,
-            (_, _) => file(&mut self.users_file, text)?,
+        match (key, Key::find(key)) {
+            (_, Some(key)) if text.is_empty() && key.placeholder().is_some() => {
+                key.unset(&mut self.keys)
+            }
+            (_, Some(key)) => key.set(&mut self.keys, text)?,
+            ("private", None) => self.private = flag(text)?,
+            ("link-lifetime", None) => self.link_lifetime = Some(long_duration(text)?),
+            (_, None) => file(&mut self.users_file, text)?,
         }
         Ok(())
     }
@@ -102,8 +120,10 @@ impl ServiceAccess {
         let mut before = BTreeSet::new();
         for entry in &item.entries {
             let Some(key) = entry.name.strip_prefix("access.") else { continue };
-            if before.insert(key) && matches!(key, "methods" | "paths" | "networks" | "allow") {
-                self.set(key, "")?;
+            if before.insert(key)
+                && let Some(key) = Key::find(key)
+            {
+                key.unset(&mut self.keys);
             }
             self.set(key, &entry.text).map_err(|why| item.error(entry, why))?;
         }
@@ -115,13 +135,7 @@ impl ServiceAccess {
 
     /// Returns the first key that is set and that only HTTP requests can be checked against.
     pub(super) fn http_key(&self) -> Option<&'static str> {
-        let keys = [
-            ("methods", !self.methods.is_empty()),
-            ("paths", !self.paths.is_empty()),
-            ("users-file", self.users_file.is_some() || self.users.is_some()),
-            ("allow", self.allow.is_some()),
-        ];
-        keys.into_iter().find_map(|(key, is_set)| is_set.then_some(key))
+        ["methods", "paths", "users-file", "allow"].into_iter().find(|key| self.has(key))
     }
 
     /// Rejects a lifetime that suggests a private link although the only listener has none.
@@ -133,46 +147,10 @@ impl ServiceAccess {
         }
     }
 
-    /// Returns the keys that the rule of an HTTP listener does not cover.
-    fn gate_keys(&self) -> Result<GateKeys, String> {
-        let has_password = self.users_file.is_some() || self.users.is_some();
-        let conflict = match (self.private, self.allow.is_some(), has_password) {
-            (true, true, _) => "private: conflicts with access.allow (--allow)",
-            (true, false, true) => "private: conflicts with a password (users-file, --basic-auth)",
-            (false, true, true) => "allow: conflicts with a password (users-file, --basic-auth)",
-            _ => {
-                let link = self.private.then(|| self.link_lifetime.unwrap_or(LINK_LIFETIME));
-                let (allow, cors_preflight) = (self.allow.clone(), self.cors_preflight);
-                return Ok(GateKeys { link, allow, cors_preflight });
-            }
-        };
-        Err(format!("{conflict}; set only one of them"))
-    }
-
-    /// Builds the access rule for `endpoint`, or returns `None` if there are no restrictions.
-    /// `known` caches the users files that have already been read.
-    pub(super) fn rule(
-        &self,
-        endpoint: &EndpointId,
-        known: &mut BTreeMap<PathBuf, Users>,
-    ) -> Result<Option<EndpointRule>, String> {
+    /// Returns whether a key of a rule, or else a password, is set.
+    fn has(&self, key: &str) -> bool {
         let has_users = self.users_file.is_some() || self.users.is_some();
-        if self.methods.is_empty()
-            && self.paths.is_empty()
-            && self.networks.is_empty()
-            && !has_users
-        {
-            return Ok(None);
-        }
-        if let Some(file) = self.users_file.as_ref().filter(|file| !known.contains_key(*file)) {
-            let users = read_users_file(file).map_err(|why| format!("users-file: {why}"))?;
-            known.insert(file.clone(), users);
-        }
-        let users = self.users_file.as_ref().and_then(|file| known.get(file)).cloned();
-        let Self { methods, paths, networks, .. } = self.clone();
-        let access = users.or_else(|| self.users.clone()).map_or(Access::Public, Access::Basic);
-        let all = unrestricted(EndpointPattern::from(endpoint));
-        Ok(Some(EndpointRule { access, methods, paths, networks, ..all }))
+        Key::find(key).map_or(has_users, |key| key.is_set(&self.keys))
     }
 }
 

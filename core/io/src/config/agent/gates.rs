@@ -1,30 +1,23 @@
-//! The private links and allow lists of an agent's HTTP listeners (`spec/private-links.md`).
+//! The parts of the listeners' rules that the released [`EndpointRule`] cannot express, such as
+//! private links (`spec/private-links.md`).
 
 use crate::driver::process;
 use crate::sys::clock::Clock;
 use pico_core::Wall;
-use pico_core::internal::agent::{Gate, ListenerOptions, PrivateLink};
-use pico_core::internal::login::AllowList;
-use pico_core::routing::EndpointId;
+use pico_core::auth::EndpointPattern;
+use pico_core::endpoints::{Access, EndpointRule};
+use pico_core::internal::agent::PrivateLink;
+use pico_core::internal::rules::{Authentication, Rule};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-/// The `access` keys of a listener that an endpoint rule cannot express.
-#[derive(Clone, Debug)]
-pub(super) struct GateKeys {
-    /// The lifetime of the link, if the listener is private.
-    pub(super) link: Option<Duration>,
-    pub(super) allow: Option<AllowList>,
-    pub(super) cors_preflight: bool,
-}
-
-/// The gates of all listeners, and the secrets of their links.
+/// The complete rules of those listeners that need one, and the secrets of their links.
 #[derive(Clone, Default, Debug)]
 pub struct Gates {
-    /// By index in `settings.listeners`.
-    keys: BTreeMap<usize, GateKeys>,
+    /// Each rule with the lifetime of its link, by index in `settings.listeners`.
+    rules: BTreeMap<usize, (Rule, Option<Duration>)>,
     /// Listeners that share an endpoint also share its requests, and so need the same link.
-    secrets: BTreeMap<EndpointId, Secret>,
+    secrets: BTreeMap<EndpointPattern, Secret>,
 }
 
 #[derive(Clone)]
@@ -35,22 +28,32 @@ struct Secret {
 }
 
 impl Gates {
-    /// Sets the keys of the listener at `index`, and generates its link if it needs one.
+    /// Sets the rule of the listener at `index`, and generates its link if that has a lifetime.
+    /// Returns the released part of the rule, unless that part restricts nothing.
     pub(super) fn add(
         &mut self,
         index: usize,
-        endpoint: &EndpointId,
-        keys: GateKeys,
-    ) -> Result<(), String> {
-        if keys.link.is_some() && !self.secrets.contains_key(endpoint) {
+        rule: Rule,
+        link: Option<Duration>,
+    ) -> Result<Option<EndpointRule>, String> {
+        if link.is_some() && !self.secrets.contains_key(&rule.endpoint) {
             let random = process::random();
             let random = random.map_err(|why| format!("private: cannot generate a link: {why}"))?;
-            self.secrets.insert(endpoint.clone(), Secret { random, created: Clock::unix_now() });
+            self.secrets
+                .insert(rule.endpoint.clone(), Secret { random, created: Clock::unix_now() });
         }
-        if keys.link.is_some() || keys.allow.is_some() || keys.cors_preflight {
-            self.keys.insert(index, keys);
+        let mut released = EndpointRule::from(rule.clone());
+        if matches!(rule.authentication, Authentication::Login(_)) {
+            released.access = Access::Public;
         }
-        Ok(())
+        let (open, part) = (
+            Rule::new(rule.endpoint.clone(), Authentication::Public),
+            Rule::from(released.clone()),
+        );
+        if link.is_some() || part != rule {
+            self.rules.insert(index, (rule, link));
+        }
+        Ok((part != open).then_some(released))
     }
 
     /// Keeps the links of the endpoints that were also private before a reload.
@@ -63,7 +66,7 @@ impl Gates {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.keys.is_empty()
+        self.rules.is_empty()
     }
 
     /// Returns whether any listener has a private link.
@@ -71,17 +74,21 @@ impl Gates {
         !self.secrets.is_empty()
     }
 
-    /// Completes the options of the listener at `index`.
-    pub(super) fn apply(&self, index: usize, listener: &mut ListenerOptions) {
-        let Some(keys) = self.keys.get(&index) else { return };
-        let link = keys.link.map(|lifetime| {
-            let secret = self.secrets.get(&listener.endpoint).expect("`add` generates the secret");
+    /// Completes the `released` part of a listener's rule, which a program may have changed.
+    pub(super) fn complete(&self, index: usize, released: Option<Rule>) -> Option<Rule> {
+        let Some((mut rule, link)) = self.rules.get(&index).cloned() else { return released };
+        let part =
+            released.unwrap_or_else(|| Rule::new(rule.endpoint.clone(), Authentication::Public));
+        if let Some(lifetime) = link {
+            let secret = self.secrets.get(&rule.endpoint).expect("`add` generates the secret");
             // Round up, because `created` is rounded down.
             let expires = secret.created.saturating_add(lifetime.as_secs()).saturating_add(1);
-            Gate::Link(PrivateLink::new(&secret.random, Wall::from_unix(expires)))
-        });
-        listener.gate = link.or_else(|| keys.allow.clone().map(Gate::Login));
-        listener.cors_preflight = keys.cors_preflight;
+            let link = PrivateLink::new(&secret.random, Wall::from_unix(expires));
+            rule.authentication = Authentication::Link(link.into());
+        } else if !matches!(rule.authentication, Authentication::Login(_)) {
+            rule.authentication = part.authentication;
+        }
+        Some(Rule { methods: part.methods, paths: part.paths, networks: part.networks, ..rule })
     }
 }
 

@@ -137,12 +137,11 @@ impl Agent {
         }
         let mut options = TcpOptions::default();
         options.private = access.private;
-        let rule = access.rule(&listener.endpoint, &mut self.users)?;
+        self.guard(access, &listener.endpoint, None)?;
         options.proxy_protocol = proxy_protocol;
         options.half_open = crate::sys::half_open::IS_SUPPORTED;
         let Service { host, port } = listener.service.clone();
         self.tcp.options.insert((listener.endpoint.clone(), host, port), options);
-        self.settings.service_rules.push(rule);
         self.serve(listener, None, HttpVersion::Tcp).map_err(|why| why.concat())
     }
 }

@@ -3,7 +3,6 @@
 use super::Server;
 use crate::config::ConfigErrors;
 use crate::transport::tls::{ClientAuth, Files};
-use pico_core::internal::passthrough;
 
 impl Server {
     /// Reports an error if agents can avoid a required certificate by using the proxy port.
@@ -26,7 +25,7 @@ impl Server {
         let fixed = self.client_ca_bypass("the ports in proxy.tcp");
         let all = [
             fixed.filter(|_| !self.fixed_ports.is_empty()),
-            self.passthrough_bypass().filter(|_| passthrough::is_used(&self.node.endpoints)),
+            self.passthrough_bypass().filter(|_| self.node.endpoints.rules().uses_passthrough()),
             self.agent_ca_bypass(),
             self.gossip_bypass(),
         ];

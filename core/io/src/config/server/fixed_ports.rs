@@ -4,8 +4,8 @@ use super::Server;
 use crate::config::ConfigErrors;
 use crate::config::value::{address, flag};
 use crate::parse::suggest::unknown;
-use pico_core::endpoints::Access;
 use pico_core::host::Port;
+use pico_core::internal::rules::Rule;
 use pico_core::routing::EndpointId;
 use std::net::{IpAddr, SocketAddr};
 
@@ -90,14 +90,10 @@ impl Server {
     /// Describes each fixed port whose connections the current rules would all reject.
     pub(super) fn unusable_fixed_ports(&self) -> impl Iterator<Item = String> {
         self.fixed_ports.iter().filter_map(|FixedPort { address, endpoint, .. }| {
-            let rule = self.node.endpoints.of(endpoint);
-            let needs_credentials = match rule.map_or(&Access::Token, |rule| &rule.access) {
-                Access::Public => false,
-                Access::Token => self.node.tokens.contains(&Port::Proxy),
-                Access::Basic(_) => true,
-            };
-            let needs_http = rule.is_some_and(|it| !(it.methods.is_empty() && it.paths.is_empty()));
-            (needs_credentials || needs_http).then(|| {
+            let (rules, tokens) =
+                (self.node.endpoints.rules(), self.node.tokens.contains(&Port::Proxy));
+            let is_closed = |it: &Rule| it.authentication.is_required(tokens) || it.needs_http();
+            rules.of(endpoint).map_or(tokens, is_closed).then(|| {
                 format!(
                     "proxy.tcp: {address} rejects all connections, because it cannot check tokens, \
                      passwords, methods or paths; in proxy.endpoints-file, give endpoint \

@@ -7,7 +7,6 @@ use crate::config::{ConfigErrors, tls};
 use crate::login::{Protocol, Provider, SecretFile, secure_url};
 use crate::parse::suggest::keyword;
 use crate::transport::tls::{ClientTls, ReloadedConfig};
-use pico_core::internal::authentication::uses_login;
 use pico_core::internal::login;
 use pico_core::routing::PublicUrl;
 use std::path::PathBuf;
@@ -130,7 +129,7 @@ impl Server {
              and one endpoint can set them for another; use https://"
                 .into()
         });
-        let unserved = self.missing_provider().filter(|_| uses_login(&self.node.endpoints));
+        let unserved = self.missing_provider().filter(|_| self.node.endpoints.rules().uses_login());
         plain.into_iter().chain(unserved)
     }
 

@@ -14,10 +14,11 @@ use crate::driver::mail::Post;
 use crate::log;
 use crate::transport::wire::Wires;
 use file::WatchedFile;
-use pico_core::endpoints::{Access, Users};
+use pico_core::endpoints::Users;
 use pico_core::host::Address;
 use pico_core::internal::agent::{ListenerOptions, Message, Token};
 use pico_core::internal::passwords::is_same_list;
+use pico_core::internal::rules::Authentication;
 use profiles::Profiles;
 use std::collections::BTreeMap;
 use std::io;
@@ -150,7 +151,7 @@ impl Reloader {
     /// Returns a listener's options with the current users of its users file.
     fn with_users(&self, Entry { mut options, users_file }: Entry) -> ListenerOptions {
         if let Some((rule, file)) = options.rule.as_mut().zip(users_file) {
-            rule.access = Access::Basic(self.users.get(&file));
+            rule.authentication = Authentication::Basic(self.users.get(&file));
         }
         options
     }
@@ -173,7 +174,8 @@ fn entries(agent: &Agent, profiles: &mut Profiles) -> Vec<Entry> {
     let entry = |mut options: ListenerOptions| {
         profiles.translate(&mut options, &agent.profiles);
         let mut users_file = None;
-        if let Some(Access::Basic(users)) = options.rule.as_mut().map(|rule| &mut rule.access)
+        if let Some(Authentication::Basic(users)) =
+            options.rule.as_mut().map(|rule| &mut rule.authentication)
             && let Some((file, _)) = agent.users.iter().find(|(_, it)| is_same_list(it, users))
         {
             (*users, users_file) = (Users::default(), Some(file.clone()));

@@ -15,7 +15,6 @@ use crate::cli::endpoint_name;
 use crate::cli::local_node::{LocalNode, reachable};
 use http::Method;
 use pico_core::internal::certificates::Row;
-use pico_core::internal::passthrough;
 use pico_io::config::Acme;
 use pico_io::http_client::{Client, Error, Request, Response, Url};
 use pico_io::run::Failure;
@@ -96,7 +95,7 @@ impl Checks {
             Problem::new(why.0.replace('\n', "; "), fix)
         })?;
         self.custom.hosts =
-            passthrough::exact_hosts(&server.node.endpoints).map(String::from).collect();
+            server.node.endpoints.rules().exact_hosts().map(|(host, _)| host.into()).collect();
         self.acme = server.acme;
         Ok(Outcome::Passed(format!("{path} is valid")))
     }

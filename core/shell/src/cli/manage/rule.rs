@@ -8,13 +8,14 @@ use crate::cli::{flag, option};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
 use console::Term;
-use pico_core::internal::api::management::Rule;
-use pico_core::internal::management::{AccessMode, owner};
+use pico_core::internal::management::owner;
+use pico_core::internal::rules::{AccessMode, KEYS, RuleKeys};
 use pico_io::config::Refusal;
 use pico_io::folder::target::encode;
 use pico_io::parse::secret;
 use pico_io::run::Failure;
-use serde_json::json;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
 use std::io::{self, IsTerminal as _};
 
 pub(super) fn command() -> Command {
@@ -39,34 +40,33 @@ pub(super) fn command() -> Command {
     )
 }
 
-fn settings() -> [Arg; 12] {
+fn settings() -> impl Iterator<Item = Arg> {
     let repeated = |name, value, help| {
         let option = option(name, value, help).action(ArgAction::Append);
         option.value_parser(NonEmptyStringValueParser::new())
     };
-    let list = |name, value, help| repeated(name, value, help).value_delimiter(',');
-    [
-        list("networks", "CIDR,...", "Allow only these client addresses").alias("network"),
-        list("methods", "METHOD,...", "Allow only these methods").alias("method"),
-        list("paths", "PATH,...", "Allow only these paths, such as '/hooks/*'").alias("path"),
-        option("access", "MODE", "Authentication")
-            .value_parser(["token", "public", "basic", "login"]),
-        list(
-            "allow",
-            "WHO,...",
-            "Require a login as ann@example.com, '*@example.com' or group:NAME",
-        ),
-        list("public-paths", "PATH,...", "Require no credentials for these paths")
-            .alias("public-path"),
-        flag("cors-preflight", "Require no credentials for CORS preflight requests"),
+    let keys = KEYS.iter().map(move |key| match key.placeholder() {
+        Some(value) => repeated(key.name, value, key.help)
+            .value_delimiter(',')
+            .aliases(key.name.strip_suffix('s')),
+        None => flag(key.name, key.help),
+    });
+    keys.chain([
+        option("access", "MODE", "Authentication").value_parser(AccessMode::ALL.map(|mode| mode.0)),
         repeated("user", "NAME[:PASSWORD]", "Add a user, or change a password")
             .aliases(["users", "basic-auth"]),
         repeated("remove-user", "NAME", "Remove a user"),
         option("users-file", "FILE", "Replace all users with the NAME:PASSWORD lines of a file")
             .value_hint(ValueHint::FilePath),
-        flag("passthrough", "Pass TLS connections through to the service"),
-        list("unset", "KEY,...", "Remove a key").alias("clear").value_parser(KEYS),
-    ]
+        repeated("unset", "KEY,...", "Remove a key")
+            .value_delimiter(',')
+            .alias("clear")
+            .value_parser(key_names().collect::<Vec<_>>()),
+    ])
+}
+
+fn key_names() -> impl Iterator<Item = &'static str> {
+    KEYS.iter().map(|key| key.name).chain(["access", "users"])
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
@@ -89,17 +89,12 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     let hides_shared =
         current.is_none() && name.contains('-') && find(session, &path(&shared))?.is_some();
     // Editing the JSON keeps the restrictions that only a later version of Pico knows.
-    let mut body = current.unwrap_or_else(|| json!({}));
-    let mut rule: Rule = parse(&body)?;
-    let had_users = matches!(rule.access, Some(AccessMode::Basic | AccessMode::Login));
+    let Rule(mut rule) = current.as_ref().map(parse).transpose()?.unwrap_or_default();
+    let had_users = rule.contains_key("users") || rule.contains_key("allow");
     edit(&mut rule, matches)?;
-    if let Some(fields) = body.as_object_mut() {
-        let edited = json!(rule);
-        fields.retain(|key, _| !KEYS.contains(&key.as_str()));
-        fields.extend(KEYS.iter().filter_map(|&key| Some((key.into(), edited.get(key)?.clone()))));
-    }
+    let body = Value::Object(rule);
     output::show::<Rule>(matches, &replace(session, &path(name), body["etag"].as_str(), &body)?)?;
-    if had_users && rule.access.is_none() {
+    if had_users && body["access"].is_null() {
         warn(&format!(
             "{name} no longer requires a password or a login, and is public unless the server \
              requires tokens"
@@ -115,47 +110,42 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
 }
 
 /// Applies the flags to a rule. Keys without a flag keep their values.
-fn edit(rule: &mut Rule, matches: &ArgMatches) -> Result<(), Failure> {
+fn edit(rule: &mut Map<String, Value>, matches: &ArgMatches) -> Result<(), Failure> {
     let unset = texts(matches, "unset");
-    let Rule { networks, methods, paths, allow, public_paths, .. } = rule;
-    let lists = [
-        ("networks", networks),
-        ("methods", methods),
-        ("paths", paths),
-        ("allow", allow),
-        ("public-paths", public_paths),
-    ];
-    for (key, list) in lists {
-        if matches.contains_id(key) || unset.contains(&key) {
-            *list = texts(matches, key).into_iter().map(String::from).collect();
+    rule.retain(|key, _| !unset.contains(&key.as_str()));
+    let mut keys = RuleKeys::default();
+    for key in KEYS {
+        let values = match key.placeholder() {
+            Some(_) => texts(matches, key.name),
+            None => Vec::from_iter(matches.get_flag(key.name).then_some("true")),
+        };
+        for value in values {
+            key.set(&mut keys, value).map_err(|why| Refusal(format!("--{}: {why}", key.name)))?;
         }
     }
-    let Rule { passthrough, cors_preflight, .. } = rule;
-    for (key, enabled) in [("passthrough", passthrough), ("cors-preflight", cors_preflight)] {
-        *enabled = (*enabled && !unset.contains(&key)) || matches.get_flag(key);
-    }
-    rule.access.take_if(|it| *it == AccessMode::Login && unset.contains(&"allow"));
-    rule.access.take_if(|_| unset.contains(&"access"));
-    if unset.contains(&"users") {
-        rule.users.clear();
-        rule.access.take_if(|it| *it == AccessMode::Basic);
-    }
-    edit_users(&mut rule.users, matches)?;
-    if let Some(mode) = text(matches, "access") {
-        rule.access = parse(&mode.into())?;
-    } else if !rule.allow.is_empty() {
-        rule.access = Some(AccessMode::Login);
-    } else if !rule.users.is_empty() && rule.access != Some(AccessMode::Token) {
-        rule.access = Some(AccessMode::Basic);
-    }
-    let why = match (rule.access == Some(AccessMode::Basic), rule.users.is_empty()) {
-        (true, true) => {
+    rule.extend(parse::<Map<_, _>>(&json!(keys))?);
+    let mut users = rule.remove("users").as_ref().map(parse).transpose()?.unwrap_or_default();
+    edit_users(&mut users, matches)?;
+    let (has_users, has_allow) = (!users.is_empty(), rule.contains_key("allow"));
+    let before = rule.remove("access");
+    let access = match before.as_ref().and_then(Value::as_str) {
+        _ if matches.contains_id("access") => text(matches, "access"),
+        _ if has_allow => Some("login"),
+        before if has_users && before != Some("token") => Some("basic"),
+        Some("login") if unset.contains(&"allow") => None,
+        Some("basic") if unset.contains(&"users") => None,
+        before => before,
+    };
+    rule.extend(access.map(|mode| ("access".into(), mode.into())));
+    rule.extend(has_users.then(|| ("users".into(), users.into())));
+    let why = match (access == Some("basic"), has_users) {
+        (true, false) => {
             "the rule would have no user; pass --user, or --unset users for no password"
         }
-        _ if !rule.users.is_empty() && !rule.allow.is_empty() => {
+        (_, true) if has_allow => {
             "a rule has either passwords or a login; add --unset users or --unset allow"
         }
-        (false, false) => "users require --access basic; pass that, or --unset users",
+        (false, true) => "users require --access basic; pass that, or --unset users",
         _ => return Ok(()),
     };
     Err(Refusal(why.into()).into())
@@ -205,6 +195,10 @@ fn ask_password(user: &str) -> io::Result<String> {
     terminal.read_secure_line()
 }
 
+/// A rule as the management API returns it.
+#[derive(Default, Deserialize)]
+struct Rule(Map<String, Value>);
+
 impl Row for Rule {
     const KEY: &str = "rules";
     const COLUMNS: &[&str] =
@@ -212,37 +206,29 @@ impl Row for Rule {
     const OPTIONAL: &[&str] = &["USERS", "PUBLIC"];
 
     fn cells(&self) -> Vec<String> {
-        let list = |all: &[String]| if all.is_empty() { "all".into() } else { all.join(", ") };
-        let access = json!(self.access).as_str().unwrap_or("default").to_owned();
-        let preflights = self.cors_preflight.then_some("CORS preflights");
-        vec![
-            self.endpoint.clone(),
-            access + if self.passthrough { ", passthrough" } else { "" },
-            [&self.users[..], &self.allow].concat().join(", "),
-            list(&self.networks),
-            list(&self.methods),
-            list(&self.paths),
-            self.public_paths
-                .iter()
-                .map(String::as_str)
-                .chain(preflights)
-                .collect::<Vec<_>>()
-                .join(", "),
-        ]
+        let items = |key: &&str| match self.0.get(*key) {
+            Some(Value::Array(all)) => all.iter().filter_map(Value::as_str).collect(),
+            Some(Value::String(one)) => vec![one.as_str()],
+            Some(Value::Bool(true)) if *key == "cors-preflight" => vec!["CORS preflights"],
+            Some(Value::Bool(true)) => vec!["passthrough"],
+            _ if *key == "access" => vec!["default"],
+            _ if ["networks", "methods", "paths"].contains(key) => vec!["all"],
+            _ => Vec::new(),
+        };
+        let columns = [
+            "endpoint",
+            "access passthrough",
+            "users allow",
+            "networks",
+            "methods",
+            "paths",
+            "public-paths cors-preflight",
+        ];
+        let cell =
+            |keys: &str| keys.split(' ').flat_map(|key| items(&key)).collect::<Vec<_>>().join(", ");
+        columns.map(cell).into()
     }
 }
-
-const KEYS: [&str; 9] = [
-    "networks",
-    "methods",
-    "paths",
-    "access",
-    "users",
-    "allow",
-    "public-paths",
-    "cors-preflight",
-    "passthrough",
-];
 
 const HELP: &str = "\
 set changes only the keys that you name, and replaces their lists. --user NAME asks for the

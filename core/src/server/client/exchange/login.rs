@@ -3,7 +3,6 @@
 use super::tokens::Operation;
 use super::{Exchange, PendingRequest, Suspended};
 use crate::access::auth::Revocation;
-use crate::access::endpoints::Access;
 use crate::access::login::{cookie, wire};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -238,14 +237,12 @@ impl Exchange {
         };
         let snapshot = &client.admission.snapshot;
         let list = snapshot.rules.allow_list(&site.endpoint).filter(|_| login.depends_on_rule);
+        let rule = snapshot.rules.of(&site.endpoint);
+        let requires_tokens = client.settings.tokens.contains(&Port::Proxy);
         // A list cannot be empty, so removing its last user means replacing the rule.
         let needs_other_credentials = login.depends_on_rule
             && list.is_none()
-            && match snapshot.rules.of(&site.endpoint).map(|rule| &rule.access) {
-                Some(Access::Public) => false,
-                Some(Access::Token) | None => client.settings.tokens.contains(&Port::Proxy),
-                Some(Access::Basic(_)) => true,
-            };
+            && rule.map_or(requires_tokens, |it| it.authentication.is_required(requires_tokens));
         let has_key = snapshot.login.as_ref().is_some_and(|it| it.keys.contains(*key));
         let error = if needs_other_credentials || !has_key {
             Error::SessionEnded

@@ -1,7 +1,7 @@
 //! CORS preflights that a rule admits without credentials (`spec/access.md`).
 
 use super::Exchange;
-use crate::access::endpoints::authentication::strip_preflight_response;
+use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::routing::EndpointId;
@@ -10,8 +10,7 @@ use bytes::BytesMut;
 
 /// Returns whether the endpoint's rule exempts this request as a preflight.
 pub(super) fn is_exempt(client: &Client, endpoint: &EndpointId, head: &RequestHead) -> bool {
-    let keys = client.admission.snapshot.rules.authentication(endpoint);
-    keys.is_some_and(|keys| keys.admits_preflight(head))
+    client.admission.snapshot.rules.of(endpoint).is_some_and(|rule| rule.admits_preflight(head))
 }
 
 impl Exchange {

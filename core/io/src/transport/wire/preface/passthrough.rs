@@ -1,10 +1,9 @@
 //! The preface that selects TLS passthrough by server name (`spec/passthrough.md`).
 
 use super::{Facts, Preface, Rejection, Verdict, Wire};
-use pico_core::endpoints::EndpointRules;
 use pico_core::internal::client_hello::{self, HELLO_MAX, Parsed};
-use pico_core::internal::passthrough;
 use pico_core::internal::postgres::{self, Opening};
+use pico_core::internal::rules::Rules;
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +13,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 /// whose rule has `passthrough: true`. All workers share one instance.
 #[derive(Debug)]
 pub struct Passthrough {
-    rules: RwLock<Arc<EndpointRules>>,
+    rules: RwLock<Arc<Rules>>,
     /// Whether any rule enables passthrough, so that other nodes never take the lock.
     is_used: AtomicBool,
     public_url: Option<PublicUrl>,
@@ -24,15 +23,15 @@ impl Passthrough {
     /// Creates the preface with the initial rules of a node.
     pub fn new(settings: &Settings) -> Self {
         Self {
-            rules: RwLock::new(Arc::clone(&settings.endpoints)),
-            is_used: passthrough::is_used(&settings.endpoints).into(),
+            rules: RwLock::new(settings.endpoints.rules()),
+            is_used: settings.endpoints.rules().uses_passthrough().into(),
             public_url: settings.public_url.clone(),
         }
     }
 
     /// Replaces the rules for new connections.
-    pub fn set_rules(&self, rules: &Arc<EndpointRules>) {
-        let is_used = passthrough::is_used(rules);
+    pub fn set_rules(&self, rules: &Arc<Rules>) {
+        let is_used = rules.uses_passthrough();
         *self.rules.write().unwrap_or_else(PoisonError::into_inner) = Arc::clone(rules);
         self.is_used.store(is_used, Ordering::Release);
     }
@@ -65,7 +64,7 @@ impl Preface for Passthrough {
             Parsed::NoName => return otherwise,
         };
         let rules = self.rules.read().unwrap_or_else(PoisonError::into_inner);
-        let Some(endpoint) = passthrough::select(&rules, self.public_url.as_ref(), &name) else {
+        let Some(endpoint) = rules.select_passthrough(self.public_url.as_ref(), &name) else {
             return otherwise;
         };
         (facts.info.endpoint, facts.info.server_name) = (Some(endpoint), Some(name));

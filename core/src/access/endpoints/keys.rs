@@ -1,0 +1,329 @@
+//! An access rule as people write it and as the cluster stores it (`spec/access.md`).
+//!
+//! The endpoints file, the management API, `pico rule` and the agent's configuration all fill a
+//! [`RuleKeys`] through the table [`KEYS`], and then call [`RuleKeys::validate`].
+
+use super::users::add_stored_user;
+use super::values::{self, Syntax};
+use super::{Authentication, Rule, Users};
+use crate::access::auth::EndpointPattern;
+use crate::access::login::AllowList;
+use alloc::collections::BTreeMap;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::ops::Not;
+use serde::{Deserialize, Serialize};
+use thiserror::Error;
+
+/// The keys of a [`Rule`], as text.
+///
+/// A key of a later version may be a restriction, so a stored rule with an unknown key is invalid.
+#[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields, rename_all = "kebab-case")]
+pub struct RuleKeys {
+    /// The required authentication, or `None` for that of the proxy port.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub access: Option<AccessMode>,
+    /// The hash of each user's password, in a managed rule.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) users: BTreeMap<String, String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    allow: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    public_paths: Vec<String>,
+    #[serde(skip_serializing_if = "Not::not")]
+    cors_preflight: bool,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    methods: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    paths: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    networks: Vec<String>,
+    #[serde(skip_serializing_if = "Not::not")]
+    passthrough: bool,
+    /// Whether this rule is the intersection of concurrent versions.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub(crate) conflict: bool,
+}
+
+/// The values of the key `access`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum AccessMode {
+    /// A bearer token.
+    Token,
+    /// No authentication.
+    Public,
+    /// HTTP Basic authentication.
+    Basic,
+    /// Browser login, or a bearer token.
+    Login,
+}
+
+/// A key that has the same form in files, flags and the API. Only `access` and the users do not.
+#[derive(Debug)]
+pub struct Key {
+    /// The name of the key, and of its flag.
+    pub name: &'static str,
+    /// The description of the flag.
+    pub help: &'static str,
+    field: Field,
+}
+
+#[derive(Debug)]
+enum Field {
+    List(&'static Syntax, fn(&mut RuleKeys) -> &mut Vec<String>),
+    Switch(fn(&mut RuleKeys) -> &mut bool),
+}
+
+/// Why a rule is invalid.
+#[derive(PartialEq, Eq, Debug, Error)]
+#[error("{key}: {why}")]
+pub struct Invalid {
+    /// The key to correct.
+    pub key: &'static str,
+    /// The cause and the remedy.
+    pub why: String,
+}
+
+/// All keys, other than `access` and the users.
+pub const KEYS: &[Key] = &[
+    Key {
+        name: "networks",
+        help: "Allow only these client addresses",
+        field: Field::List(&values::NETWORKS, |keys| &mut keys.networks),
+    },
+    Key {
+        name: "methods",
+        help: "Allow only these methods",
+        field: Field::List(&values::METHODS, |keys| &mut keys.methods),
+    },
+    Key {
+        name: "paths",
+        help: "Allow only these paths, such as '/hooks/*'",
+        field: Field::List(&values::PATHS, |keys| &mut keys.paths),
+    },
+    Key {
+        name: "allow",
+        help: "Require a login as ann@example.com, '*@example.com' or group:NAME",
+        field: Field::List(&values::ACCOUNTS, |keys| &mut keys.allow),
+    },
+    Key {
+        name: "public-paths",
+        help: "Require no credentials for these paths",
+        field: Field::List(&values::PATHS, |keys| &mut keys.public_paths),
+    },
+    Key {
+        name: "cors-preflight",
+        help: "Require no credentials for CORS preflight requests",
+        field: Field::Switch(|keys| &mut keys.cors_preflight),
+    },
+    Key {
+        name: "passthrough",
+        help: "Pass TLS connections through to the service",
+        field: Field::Switch(|keys| &mut keys.passthrough),
+    },
+];
+
+impl RuleKeys {
+    /// Returns the keys of a rule that admits nobody.
+    pub(crate) fn closed() -> Self {
+        Self { access: Some(AccessMode::Basic), ..Self::default() }
+    }
+
+    /// Completes and checks a rule that someone has written. If the rule `has_users` from a file,
+    /// the caller must add them to the result.
+    pub fn validate(
+        &mut self,
+        endpoint: EndpointPattern,
+        has_users: bool,
+        requires_tokens: bool,
+    ) -> Result<Rule, Invalid> {
+        let implied = (!self.allow.is_empty()).then_some(AccessMode::Login);
+        self.access = self.access.or(has_users.then_some(AccessMode::Basic)).or(implied);
+        match (self.access == Some(AccessMode::Basic), has_users) {
+            (true, false) => Err(invalid("users", "is required, because access is basic")),
+            (false, true) => Err(invalid("users", "has no effect unless access is basic")),
+            _ => self.compile(endpoint, requires_tokens),
+        }
+    }
+
+    /// Converts the keys to the form that is enforced, on a node whose proxy port `requires_tokens`
+    /// or does not.
+    pub(crate) fn compile(
+        &self,
+        endpoint: EndpointPattern,
+        requires_tokens: bool,
+    ) -> Result<Rule, Invalid> {
+        let Self {
+            access,
+            users,
+            allow,
+            public_paths,
+            cors_preflight,
+            methods,
+            paths,
+            networks,
+            passthrough,
+            conflict: _,
+        } = self;
+        let rule = Rule {
+            endpoint,
+            authentication: authentication(*access, users, allow)?,
+            public_paths: parse_each("public-paths", public_paths, values::path)?,
+            cors_preflight: *cors_preflight,
+            methods: values::with_head(parse_each("methods", methods, values::method)?),
+            paths: parse_each("paths", paths, values::path)?,
+            networks: parse_each("networks", networks, values::network)?,
+            passthrough: *passthrough,
+        };
+        if *access == Some(AccessMode::Token) && !requires_tokens {
+            Err(invalid("access", NO_TOKENS))
+        } else if rule.passthrough && rule.authentication.is_required(requires_tokens) {
+            Err(invalid("passthrough", ENCRYPTED_CREDENTIALS))
+        } else if rule.passthrough && rule.needs_http() {
+            Err(invalid("passthrough", ENCRYPTED_REQUESTS))
+        } else {
+            Ok(rule)
+        }
+    }
+
+    /// Returns the rule that admits only what both rules admit, or `None` if no client remains.
+    pub(crate) fn narrow(self, other: Self) -> Option<Self> {
+        use AccessMode::{Basic, Login, Public, Token};
+        let (access, users, allow) = match (self.access, other.access) {
+            (Some(Basic), Some(Basic)) => {
+                let is_common =
+                    |(name, hash): &(String, String)| other.users.get(name) == Some(hash);
+                (self.access, self.users.into_iter().filter(is_common).collect(), self.allow)
+            }
+            (Some(Login), Some(Login)) => {
+                (self.access, self.users, common(self.allow, other.allow)?)
+            }
+            (Some(Public), _) | (None, Some(Token)) => (other.access, other.users, other.allow),
+            (_, Some(Public)) | (None | Some(Token), None | Some(Token)) => {
+                (self.access, self.users, self.allow)
+            }
+            // The port may require a token, which a password or a login would replace.
+            (Some(Basic | Login), _) | (_, Some(Basic | Login)) => return None,
+        };
+        let public_paths = self.public_paths.into_iter();
+        Some(Self {
+            access,
+            users,
+            allow,
+            public_paths: public_paths.filter(|path| other.public_paths.contains(path)).collect(),
+            cors_preflight: self.cors_preflight && other.cors_preflight,
+            methods: common(self.methods, other.methods)?,
+            paths: common(self.paths, other.paths)?,
+            networks: common(self.networks, other.networks)?,
+            passthrough: self.passthrough && other.passthrough,
+            conflict: true,
+        })
+    }
+}
+
+impl AccessMode {
+    /// All modes, by name.
+    pub const ALL: [(&str, Self); 4] = [
+        ("token", Self::Token),
+        ("public", Self::Public),
+        ("basic", Self::Basic),
+        ("login", Self::Login),
+    ];
+}
+
+impl Key {
+    /// Returns the key with this name.
+    pub fn find(name: &str) -> Option<&'static Self> {
+        KEYS.iter().find(|key| key.name == name)
+    }
+
+    /// Adds the items in `text` to a list, or sets a switch.
+    pub fn set(&self, keys: &mut RuleKeys, text: &str) -> Result<(), String> {
+        match self.field {
+            Field::List(syntax, list) => list(keys).extend(syntax.read(text)?),
+            Field::Switch(switch) => *switch(keys) = values::switch(text)?,
+        }
+        Ok(())
+    }
+
+    /// Restores the default.
+    pub fn unset(&self, keys: &mut RuleKeys) {
+        match self.field {
+            Field::List(_, list) => list(keys).clear(),
+            Field::Switch(switch) => *switch(keys) = false,
+        }
+    }
+
+    /// Returns whether the key differs from its default.
+    pub fn is_set(&self, keys: &RuleKeys) -> bool {
+        let mut without = keys.clone();
+        self.unset(&mut without);
+        without != *keys
+    }
+
+    /// Returns the placeholder for the key's values in help texts, or `None` for a switch.
+    pub const fn placeholder(&self) -> Option<&'static str> {
+        if let Field::List(syntax, _) = self.field { Some(syntax.placeholder) } else { None }
+    }
+
+    /// Returns the error for an empty list. Ignoring the key would silently remove a restriction.
+    pub fn empty(&self) -> &'static str {
+        if self.name == "allow" { AllowList::EMPTY } else { EMPTY }
+    }
+}
+
+fn authentication(
+    access: Option<AccessMode>,
+    hashes: &BTreeMap<String, String>,
+    allow: &[String],
+) -> Result<Authentication, Invalid> {
+    Ok(match access {
+        Some(AccessMode::Login) => {
+            let list = AllowList::parse(allow.iter().map(String::as_str));
+            Authentication::Login(list.map_err(|why| invalid("allow", why))?.into())
+        }
+        _ if !allow.is_empty() => Err(invalid("allow", "has no effect unless access is login"))?,
+        Some(AccessMode::Basic) => {
+            let mut users = Users::default();
+            for (name, hash) in hashes {
+                add_stored_user(&mut users, name, hash)
+                    .or(Err(invalid("users", "invalid hash")))?;
+            }
+            Authentication::Basic(users)
+        }
+        Some(AccessMode::Public) => Authentication::Public,
+        Some(AccessMode::Token) | None => Authentication::Token,
+    })
+}
+
+fn parse_each<T>(
+    key: &'static str,
+    items: &[String],
+    parse: fn(&str) -> Result<T, String>,
+) -> Result<Vec<T>, Invalid> {
+    items.iter().map(|item| parse(item).map_err(|why| invalid(key, why))).collect()
+}
+
+/// Intersects two allowlists, of which an empty one allows everything. Returns `None` if they have
+/// no item in common.
+fn common(mut one: Vec<String>, other: Vec<String>) -> Option<Vec<String>> {
+    if one.is_empty() {
+        return Some(other);
+    }
+    one.retain(|item| other.is_empty() || other.contains(item));
+    (!one.is_empty()).then_some(one)
+}
+
+fn invalid(key: &'static str, why: impl Into<String>) -> Invalid {
+    Invalid { key, why: why.into() }
+}
+
+const EMPTY: &str = "expected at least one value; remove the key to use the default";
+const NO_TOKENS: &str = "the proxy port does not require tokens; set proxy.auth.keys-file or \
+    proxy.auth.rules-file";
+const ENCRYPTED_CREDENTIALS: &str = "the node cannot read tokens or passwords in encrypted \
+    requests; set access to public, and let the service authenticate its clients";
+const ENCRYPTED_REQUESTS: &str =
+    "the node cannot check methods or paths in encrypted requests; remove those keys";

@@ -1,0 +1,156 @@
+//! An access rule, in the form that nodes and agents enforce (`spec/access.md`).
+
+use super::preflight::is_preflight;
+use super::{PathPattern, Users, paths};
+use crate::access::auth::EndpointPattern;
+use crate::access::login::AllowList;
+use crate::access::private_link::PrivateLink;
+use crate::basics::reason::Reason;
+use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::http1::rules::is_override_header;
+use crate::protocols::protection::Restriction;
+use alloc::boxed::Box;
+use alloc::format;
+use alloc::string::String;
+use alloc::vec::Vec;
+use core::net::IpAddr;
+use http::Method;
+use ipnet::IpNet;
+
+/// The restrictions on the clients of some endpoints. An empty list imposes no restriction.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Rule {
+    /// The endpoints to which the rule applies.
+    pub endpoint: EndpointPattern,
+    /// The credentials that clients must present.
+    pub authentication: Authentication,
+    /// The paths that need no credentials.
+    pub public_paths: Vec<PathPattern>,
+    /// Whether CORS preflight requests need no credentials.
+    pub cors_preflight: bool,
+    /// The allowed HTTP methods.
+    pub methods: Vec<Method>,
+    /// The allowed request paths.
+    pub paths: Vec<PathPattern>,
+    /// The allowed client networks.
+    pub networks: Vec<IpNet>,
+    /// Whether TLS connections pass through to the service (`spec/passthrough.md`).
+    pub passthrough: bool,
+}
+
+/// The credentials that a rule requires.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Authentication {
+    /// A bearer token, if the proxy port requires tokens.
+    Token,
+    /// No credentials.
+    Public,
+    /// The password of one of these users.
+    Basic(Users),
+    /// A browser login as one of these accounts.
+    Login(Box<AllowList>),
+    /// The cookie of this private link, which only an agent can check (`spec/private-links.md`).
+    Link(Box<PrivateLink>),
+}
+
+/// The reason for rejecting a request, and an optional response header such as `Allow` or
+/// `WWW-Authenticate`.
+pub(crate) type Refused = (Reason, Option<(&'static str, String)>);
+
+impl Rule {
+    /// Creates a rule whose only restriction is `authentication`.
+    pub fn new(endpoint: EndpointPattern, authentication: Authentication) -> Self {
+        Self {
+            endpoint,
+            authentication,
+            public_paths: Vec::new(),
+            cors_preflight: false,
+            methods: Vec::new(),
+            paths: Vec::new(),
+            networks: Vec::new(),
+            passthrough: false,
+        }
+    }
+
+    /// Checks the client's address, which is `None` if it is unknown.
+    pub(crate) fn check_client(&self, client: Option<IpAddr>) -> Result<(), Refused> {
+        let contains = |network: &IpNet| client.is_some_and(|client| network.contains(&client));
+        let is_allowed = self.networks.is_empty() || self.networks.iter().any(contains);
+        if is_allowed { Ok(()) } else { Err((Reason::Forbidden, None)) }
+    }
+
+    /// Checks the path of a request, and then `method`, unless it is `None`.
+    pub(crate) fn check_request(
+        &self,
+        head: &RequestHead,
+        method: Option<&Method>,
+    ) -> Result<(), Refused> {
+        if !self.paths.is_empty() && !paths::any_fits(&self.paths, head) {
+            return Err((Reason::NotFound, None));
+        }
+        if !self.methods.is_empty() && method.is_some_and(|it| !self.methods.contains(it)) {
+            let methods: Vec<_> = self.methods.iter().map(Method::as_str).collect();
+            return Err((Reason::MethodNotAllowed, Some(("allow", methods.join(", ")))));
+        }
+        Ok(())
+    }
+
+    /// Returns whether a request is a CORS preflight that needs no credentials.
+    pub(crate) fn admits_preflight(&self, head: &RequestHead) -> bool {
+        self.cors_preflight && is_preflight(head)
+    }
+
+    /// Returns whether the path of a request needs no credentials.
+    pub(crate) fn has_public_path(&self, head: &RequestHead) -> bool {
+        !self.public_paths.is_empty() && paths::any_fits(&self.public_paths, head)
+    }
+
+    /// Returns whether the rule restricts methods or paths, which only HTTP requests have.
+    pub const fn needs_http(&self) -> bool {
+        !(self.methods.is_empty() && self.paths.is_empty())
+    }
+
+    /// Returns the accounts that can log in, if the rule requires a login.
+    pub(crate) fn allow_list(&self) -> Option<&AllowList> {
+        if let Authentication::Login(list) = &self.authentication { Some(list) } else { None }
+    }
+
+    /// Returns the restrictions that the rule itself imposes, apart from those of the port.
+    pub(crate) fn restrictions(&self) -> impl Iterator<Item = Restriction> {
+        let credentials = match self.authentication {
+            Authentication::Token | Authentication::Public => None,
+            Authentication::Basic(_) => Some(Restriction::Password),
+            Authentication::Login(_) => Some(Restriction::Login),
+            Authentication::Link(_) => Some(Restriction::Link),
+        };
+        let widest = self.networks.iter().map(IpNet::prefix_len).min();
+        let networks = widest.is_some_and(|prefix| prefix > 0).then_some(Restriction::Networks);
+        credentials
+            .into_iter()
+            .chain(networks)
+            .chain(self.needs_http().then_some(Restriction::Requests))
+    }
+}
+
+impl Authentication {
+    /// Returns whether clients need credentials, given whether the proxy port requires tokens.
+    pub const fn is_required(&self, requires_tokens: bool) -> bool {
+        match self {
+            Self::Token => requires_tokens,
+            Self::Public => false,
+            Self::Basic(_) | Self::Login(_) | Self::Link(_) => true,
+        }
+    }
+}
+
+/// Removes the headers with which a request could select another method or path at the service
+/// than the rule has checked.
+pub(crate) fn strip_overrides(fields: &mut Fields) {
+    fields.retain(|name, _| !is_override_header(name));
+}
+
+/// Returns the HTTP Basic authentication challenge for `endpoint`.
+pub(crate) fn basic_challenge(endpoint: &str) -> Refused {
+    let wanted = format!("Basic realm=\"{endpoint}\", charset=\"UTF-8\"");
+    (Reason::Unauthenticated, Some(("www-authenticate", wanted)))
+}

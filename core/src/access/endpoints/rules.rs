@@ -1,0 +1,92 @@
+//! The access rules and custom domains of a node (`spec/access.md`).
+
+use super::Rule;
+use super::index::PatternIndex;
+use crate::access::login::AllowList;
+use crate::basics::shared_map::SharedMap;
+use crate::routing::{EndpointId, Hosts, PublicUrl, endpoint_by_name};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+
+/// The rules of the endpoints file, followed by those of the management API. Clones share their
+/// data.
+#[derive(Clone, Default, Debug)]
+pub struct Rules {
+    pub(crate) file: Arc<[Rule]>,
+    pub(crate) index: Arc<PatternIndex>,
+    managed: SharedMap<Rule>,
+    has_passthrough: bool,
+    pub(crate) hosts: Hosts,
+}
+
+impl Rules {
+    /// Creates the rules of a file. For each endpoint, the first matching rule applies.
+    pub fn new(file: Vec<Rule>, hosts: Hosts) -> Self {
+        let mut index = PatternIndex::default();
+        for rule in &file {
+            index.push(&rule.endpoint);
+        }
+        let has_passthrough = file.iter().any(|rule| rule.passthrough);
+        Self { file: file.into(), index: index.into(), has_passthrough, hosts, ..Self::default() }
+    }
+
+    /// Returns the file's rules followed by the `managed` ones.
+    pub(crate) fn with_managed(
+        &self,
+        managed: SharedMap<Rule>,
+        has_managed_passthrough: bool,
+        hosts: Hosts,
+    ) -> Self {
+        let has_passthrough = self.has_passthrough || has_managed_passthrough;
+        Self { managed, has_passthrough, hosts, ..self.clone() }
+    }
+
+    /// Returns the rule that applies to `endpoint`.
+    pub fn of(&self, endpoint: &EndpointId) -> Option<&Rule> {
+        self.in_file(endpoint.as_str()).or_else(|| find_managed(&self.managed, endpoint.as_str()))
+    }
+
+    /// Returns the file's first rule that matches all endpoints that an ID or pattern matches.
+    pub(crate) fn in_file(&self, pattern: &str) -> Option<&Rule> {
+        self.file.get(self.index.first(pattern)?)
+    }
+
+    /// Returns the accounts that may use `endpoint`, if its rule requires a login.
+    pub(crate) fn allow_list(&self, endpoint: &EndpointId) -> Option<&AllowList> {
+        self.of(endpoint)?.allow_list()
+    }
+
+    /// Returns whether a rule of the file requires a login.
+    pub fn uses_login(&self) -> bool {
+        self.file.iter().any(|rule| rule.allow_list().is_some())
+    }
+
+    /// Returns whether any rule enables TLS passthrough.
+    pub const fn uses_passthrough(&self) -> bool {
+        self.has_passthrough
+    }
+
+    /// Returns whether the rule of `endpoint` enables TLS passthrough.
+    pub(crate) fn passes_through(&self, endpoint: &EndpointId) -> bool {
+        self.has_passthrough && self.of(endpoint).is_some_and(|rule| rule.passthrough)
+    }
+
+    /// Returns the endpoint that a TLS server name selects, if its rule enables passthrough.
+    pub fn select_passthrough(&self, public: Option<&PublicUrl>, name: &str) -> Option<EndpointId> {
+        let endpoint = endpoint_by_name(&self.hosts, public, name.as_bytes()).ok();
+        endpoint.filter(|endpoint| endpoint.is_public() && self.passes_through(endpoint))
+    }
+
+    /// Iterates over the file's custom domains without a wildcard, and their endpoints.
+    pub fn exact_hosts(&self) -> impl Iterator<Item = (&str, &EndpointId)> {
+        self.hosts.exact()
+    }
+}
+
+/// Returns the managed rule for an endpoint ID: its own, or else the one for `NAME-*`.
+pub(crate) fn find_managed<'a>(rules: &'a SharedMap<Rule>, endpoint: &str) -> Option<&'a Rule> {
+    if rules.is_empty() {
+        return None;
+    }
+    rules.get(endpoint).or_else(|| rules.get(&[endpoint.split_once('-')?.0, "-*"].concat()))
+}
