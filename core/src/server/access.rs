@@ -113,13 +113,16 @@ impl Access {
         }
     }
 
+    /// Returns whether the token covers `endpoint`.
+    pub(super) fn allows(&self, endpoint: &EndpointId) -> bool {
+        let is_foreign = self.subdomains && self.grant.is_foreign_subdomain(endpoint);
+        let is_revoked = self.revoked.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
+        self.grant.covers(endpoint) && !is_foreign && !is_revoked
+    }
+
     /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.
     pub(super) fn to(self, endpoint: &EndpointId) -> Result<Self, Reason> {
-        if self.subdomains && self.grant.is_foreign_subdomain(endpoint) {
-            return Err(Reason::Forbidden);
-        }
-        let revoked = self.revoked.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
-        if self.grant.covers(endpoint) && !revoked { Ok(self) } else { Err(Reason::Forbidden) }
+        if self.allows(endpoint) { Ok(self) } else { Err(Reason::Forbidden) }
     }
 }
 

@@ -4,6 +4,7 @@
 //! Every decision depends only on the request head. The connection holds back its response until
 //! the decision is made, so an asynchronous decision changes only the timing of the response.
 
+mod credentials;
 mod endpoint;
 mod login;
 mod tcp;
@@ -33,7 +34,8 @@ use crate::routing::{EndpointId, HEADER};
 use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::IpAddr;
-pub(super) use endpoint::{CheckedRequest, Credentials, LoginRequired, Refusal};
+pub(super) use credentials::Credentials;
+pub(super) use endpoint::{Refusal, check_request};
 use http::Method;
 pub(super) use login::{Visit, Visitor};
 pub(super) use tcp::{TcpRequest, Way};
@@ -94,14 +96,6 @@ impl Admission {
     /// Returns whether the node is draining.
     pub(super) const fn is_draining(&self) -> bool {
         self.draining
-    }
-
-    /// Admits a client request, given the result of determining its endpoint.
-    pub(super) fn request(
-        &self,
-        endpoint: Result<EndpointId, Reason>,
-    ) -> Result<EndpointId, Reason> {
-        self.full.map_or_else(|| endpoint.and_then(public), Err)
     }
 
     /// Returns the refusal reason for a client request whose endpoint has no upstream.
@@ -286,7 +280,7 @@ pub(super) fn relayed_call(head: &RequestHead) -> Result<EndpointId, Reason> {
 }
 
 /// Rejects reserved endpoint names.
-fn public(endpoint: EndpointId) -> Result<EndpointId, Reason> {
+pub(super) fn public(endpoint: EndpointId) -> Result<EndpointId, Reason> {
     if endpoint.is_public() { Ok(endpoint) } else { Err(Reason::InvalidEndpoint) }
 }
 

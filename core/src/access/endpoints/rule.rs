@@ -1,7 +1,7 @@
 //! An access rule, in the form that nodes and agents enforce (`spec/access.md`).
 
 use super::preflight::is_preflight;
-use super::{PathPattern, Users, paths};
+use super::{Lookup, PathPattern, Users, basic_credentials, look_up, paths};
 use crate::access::auth::EndpointPattern;
 use crate::access::login::AllowList;
 use crate::access::private_link::PrivateLink;
@@ -103,6 +103,17 @@ impl Rule {
     /// Returns whether the path of a request needs no credentials.
     pub(crate) fn has_public_path(&self, head: &RequestHead) -> bool {
         !self.public_paths.is_empty() && paths::any_fits(&self.public_paths, head)
+    }
+
+    /// Removes an `Authorization` header that can hold one of the rule's passwords. Browsers also
+    /// send it with the requests that need no credentials.
+    pub(crate) fn strip_password(&self, fields: &mut Fields) {
+        if let Authentication::Basic(users) = &self.authentication
+            && let Some(text) = basic_credentials(fields, "authorization")
+            && !matches!(look_up(users, &text, &self.endpoint), Lookup::Rejected)
+        {
+            fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
+        }
     }
 
     /// Returns whether the rule restricts methods or paths, which only HTTP requests have.

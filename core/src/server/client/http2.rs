@@ -37,7 +37,7 @@ pub(in crate::server) struct Http2Connection {
     awaited: AwaitedBodies,
     /// The token of the last finished request, cached because most clients present the same token
     /// on every request.
-    presented: Option<Box<PresentedToken>>,
+    known: Option<Box<PresentedToken>>,
     client: Client,
     /// The latest time to send GOAWAY, if one is scheduled.
     goaway_by: Option<Instant>,
@@ -50,15 +50,8 @@ impl Http2Connection {
         let limits = Arc::clone(&client.settings.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
         let (streams, awaited) = (SortedMap::new(), AwaitedBodies::default());
-        let mut new = Self {
-            http,
-            streams,
-            awaited,
-            presented: None,
-            client,
-            goaway_by: None,
-            closed: false,
-        };
+        let mut new =
+            Self { http, streams, awaited, known: None, client, goaway_by: None, closed: false };
         if !begun.is_empty() {
             new.feed(http2::Input::Received(begun.into()));
         }
@@ -107,7 +100,7 @@ impl Http2Connection {
                 http2::Action::Finished(stream) => {
                     if let Some(mut exchange) = self.streams.remove(&stream) {
                         exchange.finish(&mut self.client);
-                        self.presented = exchange.presented.or(self.presented.take());
+                        self.known = exchange.known.or(self.known.take());
                     }
                 }
                 http2::Action::Canceled(stream, reason) => {
@@ -126,7 +119,7 @@ impl Http2Connection {
 
     fn begin(&mut self, stream: StreamId, request: Request) {
         let mut new = exchange(stream);
-        new.presented = self.presented.as_ref().and_then(|presented| presented.known());
+        new.known.clone_from(&self.known);
         self.streams.insert(stream, new);
         let mut reuse = Reuse::Allowed;
         self.with(stream, |one, client| reuse = one.begin(client, request));
@@ -297,14 +290,14 @@ impl Connection for Http2Connection {
     }
 
     fn tokens(&mut self) -> Vec<(Port, Token)> {
-        self.presented = None;
+        self.known = None;
         let used: SortedSet<_> = self.streams.values_mut().filter_map(Exchange::token).collect();
         used.into_iter().collect()
     }
 
     fn revoked(&mut self, now: Instant, revocation: &Revocation) {
         self.client.clock.advance(now);
-        self.presented = None;
+        self.known = None;
         self.with_all(|one, client| one.revoked(client, revocation));
         self.pump();
     }

@@ -65,7 +65,9 @@ impl World {
                 node_id: format!("n{at}"),
                 boot: boot(at),
                 public_url: PublicUrl::parse("https://*.example.com"),
-                endpoints: Arc::new(Rules::clone(&rules(&["*@example.com", "group:support"])).into()),
+                endpoints: Arc::new(
+                    Rules::clone(&rules(&["*@example.com", "group:support"])).into(),
+                ),
                 ..Settings::default()
             };
             let mut options = Options::default();

@@ -1,6 +1,6 @@
 //! The tenants' part of the admin API on the proxy port (`spec/scopes.md`).
 
-use super::checks::{PendingRequest, Suspended};
+use super::admission::{OwnRequest, Suspended};
 use super::{Exchange, Reuse};
 use crate::access::quotas::Owner;
 use crate::basics::reason::Reason;
@@ -10,7 +10,6 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::Word;
 use crate::proxy::answer::{self, Reply};
 use crate::proxy::call;
-use crate::routing::HEADER;
 use crate::server::admin::{Intake, Next};
 use crate::server::check::{Check, Decision};
 use crate::server::client::Client;
@@ -30,11 +29,8 @@ impl Client {
     /// A service's scripts could read the dashboard's token, so the host must select no endpoint.
     #[cold]
     fn serves_api(&self, head: &RequestHead) -> bool {
-        // With this header, a service could put its own dashboard into a cache in front of the node.
-        let mut head = head.clone();
-        head.fields.retain(|name, _| !name.eq_ignore_ascii_case(HEADER.as_bytes()));
-        let endpoint = self.admission.check_request(&mut head, self.peer.ip(), None).endpoint;
-        endpoint == Err(Reason::MissingEndpoint)
+        // With the endpoint header, a service could put its own dashboard into a cache in front of the node.
+        self.admission.endpoint_by_host(head) == Err(Reason::MissingEndpoint)
             && matches!(head.target().get(PATH.len()), None | Some(b'/'))
             && self.redirect.is_none()
     }
@@ -43,43 +39,40 @@ impl Client {
 impl Exchange {
     /// Starts handling a request for the API.
     #[cold]
-    pub(super) fn begin_api(&mut self, client: &mut Client, mut request: Request) -> Reuse {
+    pub(super) fn begin_api(&mut self, client: &mut Client, request: Request) -> Reuse {
         let (head, record) = (&request.head, client.record(&request.head));
-        let rate_limit_key = client.admission.rate_limit_key(&head.fields, client.peer.ip());
         self.open(client, request.end, request.upgrade, record);
         self.describe(None, head.target());
-        if let Some(call) = &mut self.call {
+        if let Some(call) = &mut self.request.call {
             call.trail.exclude();
         }
-        // The token of an earlier request does not apply to this one.
-        self.presented = None;
         if let Some(reason) = client.admission.full {
             self.refuse(client, reason);
             return Reuse::Full;
         }
         let next = match head.target().strip_prefix(PATH).unwrap_or_default() {
             // The dashboard's URLs are relative to the directory.
-            b"" => PendingRequest::Answer(answer::moved(308, b"api/")),
+            b"" => OwnRequest::Answer(answer::moved(308, b"api/")),
             rest => {
-                request.head = RequestHead::new(head.method.clone(), rest, head.fields.clone());
-                PendingRequest::Api(Box::new(Intake::new(Port::Proxy, request)))
+                let head = RequestHead::new(head.method.clone(), rest, head.fields.clone());
+                OwnRequest::Api(Box::new(Intake::new(Port::Proxy, Request { head, ..request })))
             }
         };
-        self.charge(client, rate_limit_key, next);
+        self.charge(client, &head.fields, next);
         Reuse::Allowed
     }
 
     /// Continues a request that passed the per-address rate limit.
     pub(super) fn start_intake(&mut self, client: &mut Client, mut intake: Box<Intake>) {
         let next = intake.start(&client.admission, None);
-        self.suspended = Some(Box::new(Suspended::Intake(intake)));
+        self.request.suspended = Some(Box::new(Suspended::Intake(intake)));
         self.perform(client, next);
     }
 
     /// Passes a part of the body to the intake. Returns `false` if the request has no intake.
     pub(super) fn feed_intake(&mut self, client: &mut Client, word: &Word) -> bool {
-        let Some(Suspended::Intake(intake) | Suspended::RateLimit(PendingRequest::Api(intake))) =
-            self.suspended.as_deref_mut()
+        let Some(Suspended::Intake(intake) | Suspended::Own(OwnRequest::Api(intake))) =
+            self.request.suspended.as_deref_mut()
         else {
             return false;
         };
@@ -96,7 +89,7 @@ impl Exchange {
 
     /// Continues a request for the API if it waits for `decision`.
     pub(super) fn resume_api(&mut self, client: &mut Client, decision: &Decision) {
-        match (self.suspended.as_deref_mut(), decision) {
+        match (self.request.suspended.as_deref_mut(), decision) {
             (Some(Suspended::Intake(intake)), _) => {
                 if let Some(next) = intake.on_decision(client.clock.now(), decision, None) {
                     self.perform(client, next);
@@ -112,7 +105,7 @@ impl Exchange {
     fn perform(&mut self, client: &mut Client, next: Next) {
         match next {
             Next::Verify(token) => {
-                let address = self.call.as_ref().and_then(|call| call.record.client);
+                let address = self.request.call.as_ref().and_then(|call| call.record.client);
                 let check = Check::Token(Port::Admin, token, address.map(Owner::at));
                 client.actions.push_back(Action::Check(check));
             }
@@ -124,12 +117,12 @@ impl Exchange {
             Next::Reply(reply) => self.answer(client, reply, None),
             Next::Ready => self.refuse(client, Reason::NotFound),
             Next::Page(page) => {
-                self.serial += 1;
-                self.suspend(client, Check::Page(self.serial, page), Suspended::Reply);
+                let check = Check::Page(self.next_serial(), page);
+                self.suspend(client, check, Suspended::Reply);
             }
             Next::Run(request) => {
-                self.serial += 1;
-                self.suspend(client, Check::Api(self.serial, request), Suspended::Reply);
+                let check = Check::Api(self.next_serial(), request);
+                self.suspend(client, check, Suspended::Reply);
             }
         }
     }
@@ -137,7 +130,8 @@ impl Exchange {
     /// Sends a response, unless too many large ones wait for this client. The result of a change is
     /// always sent.
     fn send_reply(&mut self, client: &mut Client, reply: &Reply) {
-        let is_get = self.call.as_ref().is_some_and(|it| it.record.method == Some(Method::GET));
+        let is_get =
+            self.request.call.as_ref().is_some_and(|it| it.record.method == Some(Method::GET));
         if is_get && reply.1.len() > SMALL_BYTES && !self.reserve_page(client) {
             return self.refuse(client, Reason::Overloaded);
         }

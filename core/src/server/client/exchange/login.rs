@@ -1,19 +1,17 @@
 //! Browser login for one request (`spec/login.md`).
 
-use super::tokens::Operation;
-use super::{Exchange, PendingRequest, Suspended};
+use super::Exchange;
+use super::admission::{Awaited, Halt, Suspended};
 use crate::access::auth::Revocation;
-use crate::access::login::{cookie, wire};
+use crate::access::login::{AllowList, cookie, wire};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
-use crate::protocols::head::{RequestHead, ResponseHead};
+use crate::protocols::head::{Fields, ResponseHead};
 use crate::proxy::error_page::escape_html;
-use crate::routing::EndpointId;
-use crate::server::admit::{LoginRequired, Visit, Visitor};
+use crate::server::admit::{Visit, Visitor};
 use crate::server::check::{Check, LoginStep};
 use crate::server::client::Client;
-use crate::server::connection::Action;
 use crate::server::login::Error;
 use crate::server::login::flow::{LOGIN_PATH, Outcome};
 use crate::server::login::session::{AgentGroups, Session};
@@ -38,103 +36,83 @@ impl Login {
     fn session(&self) -> Option<&Arc<Session>> {
         self.expires.and(self.visitor.session.as_ref()).map(|(_, session)| session)
     }
+
+    /// Names the user to the agent and, if the rule requires a login, to the service.
+    pub(super) fn write_user(&self, fields: &mut Fields) {
+        let Some(session) = self.session() else { return };
+        wire::write_identity(fields, &session.user);
+        if self.depends_on_rule {
+            wire::set_forwarded(fields, Some(&session.user));
+        }
+    }
+}
+
+/// Takes over a request for a path of the login, to which a rule's methods, paths and credentials do
+/// not apply.
+pub(super) fn check_own_path(visit: &mut Option<Visit>) -> Result<(), Halt> {
+    match visit.take() {
+        Some(Visit::Step(step)) => Err(Halt::LoginStep(step)),
+        Some(Visit::Answer(outcome)) => Err(Halt::LoginOutcome(outcome)),
+        Some(Visit::Service(_)) | None => Ok(()),
+    }
 }
 
 impl Exchange {
-    /// Returns what to do instead of `next` with a request that takes part in a login.
-    #[cold]
-    pub(super) fn begin_visit(&mut self, visit: Visit, next: PendingRequest) -> PendingRequest {
-        // The rule's methods, paths and credentials do not apply to the node's own paths.
-        let is_blocked = matches!(&next, PendingRequest::Call(_, Err(refusal), ..)
-            if matches!(refusal.reason, Reason::Forbidden | Reason::Misdirected | Reason::Overloaded));
-        match visit {
-            Visit::Service(visitor) => {
-                let has_session = visitor.session.is_some();
-                let login = Login { visitor: *visitor, expires: None, depends_on_rule: false };
-                self.login = Some(Box::new(login));
-                if has_session { PendingRequest::Session(Box::new(next)) } else { next }
-            }
-            Visit::Step(_) | Visit::Answer(_) if is_blocked => next,
-            Visit::Step(step) => PendingRequest::Login(step),
-            Visit::Answer(outcome) => PendingRequest::LoginAnswer(outcome),
-        }
-    }
-
-    /// Asks the worker whether the request's session has expired or was revoked.
-    pub(super) fn check_session(&mut self, client: &mut Client, next: PendingRequest) {
-        let visitor = self.login.as_ref().map(|login| &login.visitor);
-        let Some(Visitor { site: Some(site), session: Some((_, session)), .. }) = visitor else {
-            return self.proceed(client, next);
+    /// Takes a browser's request for the service, and asks the worker whether its session has
+    /// expired or was revoked.
+    pub(super) fn check_session(&mut self, visit: &mut Option<Visit>) -> Result<(), Halt> {
+        let Some(Visit::Service(visitor)) = visit.take_if(|it| matches!(it, Visit::Service(_)))
+        else {
+            return Ok(());
         };
-        let session = Box::new((site.clone(), Arc::clone(session)));
-        self.serial += 1;
-        self.suspend(client, Check::Session(self.serial, session), Suspended::Session(next));
+        let session =
+            visitor.site.clone().zip(visitor.session.as_ref().map(|it| Arc::clone(&it.1)));
+        self.request.login =
+            Some(Box::new(Login { visitor: *visitor, expires: None, depends_on_rule: false }));
+        let Some(session) = session else { return Ok(()) };
+        Err(Halt::Wait(Awaited::Session, Check::Session(self.next_serial(), Box::new(session))))
     }
 
-    /// Continues a request whose session lasts until `expires`, or is invalid.
-    pub(super) fn session_checked(
-        &mut self,
-        client: &mut Client,
-        mut next: PendingRequest,
-        expires: Option<Instant>,
-    ) {
-        if let Some(login) = &mut self.login {
-            login.expires = expires;
-            if let (Some(session), PendingRequest::Call(_, _, head, _)) =
-                (login.session(), &mut next)
-            {
-                wire::write_identity(&mut head.fields, &session.user);
-                if let Some(call) = self.call.as_mut().filter(|_| client.settings.log_requests) {
-                    call.record.subject = Some(session.user.name().into());
-                }
-            }
-        }
-        self.proceed(client, next);
+    /// Records that the request's session lasts until `expires`, or is invalid.
+    pub(super) fn session_checked(&mut self, client: &Client, expires: Option<Instant>) {
+        self.request.login.iter_mut().for_each(|login| login.expires = expires);
+        let user =
+            self.session().filter(|_| client.settings.log_requests).map(|it| it.user.name().into());
+        self.request.call.iter_mut().for_each(|call| call.record.subject.clone_from(&user));
     }
 
-    /// Applies a rule with `access: login` to a request.
-    pub(super) fn require_login(
+    /// Returns the request's session, if it is valid.
+    pub(super) fn session(&self) -> Option<&Arc<Session>> {
+        self.request.login.as_ref()?.session()
+    }
+
+    /// Checks that the request has a session of an account in `list`, or else starts a login.
+    pub(super) fn check_account(
         &mut self,
-        client: &mut Client,
-        required: LoginRequired,
-        (endpoint, mut head, end): (EndpointId, RequestHead, bool),
-    ) {
-        let LoginRequired { token, mut refusal } = required;
-        let rules = Arc::clone(&client.admission.snapshot.rules);
-        let session = self.login.as_ref().and_then(|login| login.session()).cloned();
-        let error = match (session, rules.allow_list(&endpoint)) {
-            (Some(session), Some(list)) if list.allows(&session.user) => {
-                wire::set_forwarded(&mut head.fields, Some(&session.user));
-                self.login.iter_mut().for_each(|login| login.depends_on_rule = true);
-                let call = Operation::Call(endpoint, head, end);
-                return self.admit(client, Port::Proxy, Ok(None), call);
+        client: &Client,
+        list: Option<&AllowList>,
+    ) -> Result<(), Halt> {
+        let result = match self.session().zip(list) {
+            Some((session, list)) if list.allows(&session.user) => {
+                self.request.login.iter_mut().for_each(|login| login.depends_on_rule = true);
+                return Ok(());
             }
-            (Some(session), Some(list)) if !session.may_lack_groups_of_rule(list) => {
-                Error::denied(&session.user, list.groups().next().is_some())
+            Some((session, list)) if !session.may_lack_groups_of_rule(list) => {
+                Err(Error::denied(&session.user, list.groups().next().is_some()))
             }
-            (None, _) if token.is_some() => {
-                let call = Operation::Call(endpoint, head, end);
-                return self.admit(client, Port::Proxy, Ok(token), call);
-            }
-            _ => match self.start_login(client, AgentGroups::default()) {
-                Ok(()) => return,
-                Err(error) => error,
-            },
+            Some(_) | None => self.start_login(client, AgentGroups::default()),
         };
-        // The token of an earlier request does not apply to this one.
-        self.presented = None;
-        if let Some(rule) = refusal.rule_name() {
-            self.refused_by(rule);
-        }
-        refusal.set_reason(error.reason());
-        self.send_login_error(client, &error, "");
-        client.actions.extend(refusal.note(&endpoint).map(Action::note));
+        Err(result.map_or_else(|error| Halt::LoginError(Box::new(error)), Halt::LoginStep))
     }
 
-    /// Asks the worker for the redirect to the provider, unless the request cannot follow it.
-    fn start_login(&mut self, client: &mut Client, groups: AgentGroups) -> Result<(), Error> {
+    /// Returns the step that redirects to the provider, unless the request cannot follow it.
+    fn start_login(
+        &mut self,
+        client: &Client,
+        groups: AgentGroups,
+    ) -> Result<Box<LoginStep>, Error> {
         client.admission.snapshot.login.as_ref().ok_or(Error::NotConfigured)?;
-        let visitor = &mut self.login.as_mut().ok_or(Error::Required)?.visitor;
+        let visitor = &mut self.request.login.as_mut().ok_or(Error::Required)?.visitor;
         let Some(mut start) = visitor.start.take() else {
             return Err(match visitor {
                 Visitor { site: None, .. } => Error::WrongHost,
@@ -143,15 +121,13 @@ impl Exchange {
             });
         };
         start.groups = groups;
-        self.request_step(client, Box::new(LoginStep::Start(start)));
-        Ok(())
+        Ok(Box::new(LoginStep::Start(start)))
     }
 
     /// Suspends the request until the worker has performed `step`.
     pub(super) fn request_step(&mut self, client: &mut Client, mut step: Box<LoginStep>) {
-        self.presented = None;
         if let LoginStep::Callback(_, address) = &mut *step {
-            *address = self.call.as_ref().and_then(|call| call.record.client);
+            *address = self.request.call.as_ref().and_then(|call| call.record.client);
             // Only this step takes time. The others can follow a call whose cancellation is still
             // queued under the current number.
             self.serial += 1;
@@ -161,8 +137,7 @@ impl Exchange {
 
     /// Sends the response to a step of a login.
     pub(super) fn send_outcome(&mut self, client: &mut Client, outcome: Outcome) {
-        self.presented = None;
-        if let Some(call) = self.call.as_mut().filter(|_| outcome.user.is_some()) {
+        if let Some(call) = self.request.call.as_mut().filter(|_| outcome.user.is_some()) {
             call.record.subject = outcome.user;
         }
         match outcome.reply {
@@ -182,7 +157,7 @@ impl Exchange {
         head: &mut ResponseHead,
     ) -> bool {
         cookie::strip_response(&mut head.fields);
-        let Some(login) = &self.login else { return false };
+        let Some(login) = &self.request.login else { return false };
         let (session, can_redirect) = (login.session().cloned(), login.visitor.start.is_some());
         if session.is_some() && !head.status.is_informational() {
             cookie::make_private(&mut head.fields);
@@ -191,7 +166,7 @@ impl Exchange {
         let Some(groups) = is_refusal.then(|| wire::read_mark(&head.fields)).flatten() else {
             return false;
         };
-        let Some(call) = self.call.as_mut().filter(|call| call.awaits_response()) else {
+        let Some(call) = self.request.call.as_mut().filter(|call| call.awaits_response()) else {
             return false;
         };
         call.cancel(Reason::Canceled, &mut client.call_actions);
@@ -204,8 +179,9 @@ impl Exchange {
             }
             Some(_) | None => self.start_login(client, groups),
         };
-        if let Err(error) = result {
-            self.send_login_error(client, &error, "");
+        match result {
+            Ok(step) => self.request_step(client, step),
+            Err(error) => self.send_login_error(client, &error, ""),
         }
         true
     }
@@ -214,14 +190,15 @@ impl Exchange {
     #[cold]
     pub(super) fn expire_session(&mut self, client: &mut Client) {
         let now = client.clock.now();
-        if self.login.as_ref().and_then(|login| login.expires).is_some_and(|at| at <= now) {
+        if self.request.login.as_ref().and_then(|login| login.expires).is_some_and(|at| at <= now) {
             self.end_session(client, &Error::SessionEnded);
         }
     }
 
     /// Aborts the request in flight if `revocation` applies to its session.
     pub(super) fn revoke_session(&mut self, client: &mut Client, revocation: &Revocation) {
-        if let (Some(login), Some(settings)) = (&self.login, &client.admission.snapshot.login)
+        if let (Some(login), Some(settings)) =
+            (&self.request.login, &client.admission.snapshot.login)
             && let (Some(session), Some(site)) = (login.session(), &login.visitor.site)
             && session.is_revoked_by(revocation, site, &settings.issuer)
         {
@@ -231,7 +208,9 @@ impl Exchange {
 
     /// Aborts the request in flight if the current rules and keys no longer admit its session.
     pub(super) fn review_session(&mut self, client: &mut Client) {
-        let Some(login) = self.login.as_ref().filter(|it| it.expires.is_some()) else { return };
+        let Some(login) = self.request.login.as_ref().filter(|it| it.expires.is_some()) else {
+            return;
+        };
         let Visitor { site: Some(site), session: Some((key, session)), .. } = &login.visitor else {
             return;
         };
@@ -255,8 +234,8 @@ impl Exchange {
     }
 
     fn end_session(&mut self, client: &mut Client, error: &Error) {
-        self.login = None;
-        let Some(call) = &mut self.call else { return };
+        self.request.login = None;
+        let Some(call) = &mut self.request.call else { return };
         if call.response() > crate::proxy::call::Response::Interim {
             return self.refuse(client, error.reason());
         }
@@ -265,7 +244,7 @@ impl Exchange {
     }
 
     /// Sends an error, whose page can link to a new login at `origin`.
-    fn send_login_error(&mut self, client: &mut Client, error: &Error, origin: &str) {
+    pub(super) fn send_login_error(&mut self, client: &mut Client, error: &Error, origin: &str) {
         let (reason, message) = (error.reason(), error.to_string());
         let (title, label) = error.page();
         // Without quotes, the link cannot end an attribute in which a template puts the message.
@@ -274,7 +253,7 @@ impl Exchange {
         if !self.send_titled_page(client, (reason, &message), title, &link.unwrap_or_default()) {
             // The message is not escaped for JSON or gRPC, and can contain the user's name.
             let is_unsafe = |sign: char| !matches!(sign, ' '..='~') || "\"\\%".contains(sign);
-            self.send_error(client, (reason, &message.replace(is_unsafe, "?")), |_| ());
+            self.send_error(client, (reason, &message.replace(is_unsafe, "?")), None);
         }
     }
 }

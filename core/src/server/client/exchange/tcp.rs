@@ -1,7 +1,7 @@
 //! The start of a call to a TCP endpoint, and the errors that keep TCP and HTTP apart.
 
-use super::{Exchange, PendingRequest};
-use crate::access::quotas::Quota;
+use super::Exchange;
+use super::admission::{Candidate, Form};
 use crate::basics::reason::Reason;
 use crate::protocols::resume::handshake::Request;
 use crate::protocols::rpc::Word;
@@ -10,6 +10,7 @@ use crate::proxy::call::Record;
 use crate::routing::EndpointId;
 use crate::server::admit::TcpRequest;
 use crate::server::client::{Client, forward};
+use alloc::boxed::Box;
 use http::Method;
 
 impl Exchange {
@@ -19,7 +20,7 @@ impl Exchange {
         client: &mut Client,
         request: TcpRequest,
     ) {
-        let TcpRequest { way, endpoint, mut head, resumption, .. } = request;
+        let TcpRequest { way, endpoint, head, resumption, .. } = request;
         let (peer, local) = (client.peer, client.local);
         let origin =
             Origin { peer, local, client: client.settings.client(peer.ip(), &head.fields) };
@@ -33,25 +34,19 @@ impl Exchange {
         record.resumes = resumption.is_some_and(Request::resumes);
         self.open(client, false, true, record);
         self.describe(endpoint.as_ref().ok().and_then(EndpointId::tcp_key), b"");
-        let rate_limit_key = client.admission.rate_limit_key(&head.fields, peer.ip());
-        let next = match client.admission.request(endpoint) {
-            Err(Reason::QuotaExceeded) => {
-                return self.mark_over_quota(client, Quota::ClientConnections);
-            }
-            Err(Reason::Overloaded) => return self.refuse(client, Reason::Overloaded),
-            Err(reason) => PendingRequest::Refuse(reason),
-            Ok(endpoint) => {
-                let known = self.presented.as_ref().map(|presented| presented.token());
-                let credentials =
-                    client.admission.check_tcp(&endpoint, &mut head, peer.ip(), known);
-                let mut head = call::request(endpoint.as_str(), origin, &id);
-                if let Some(request) = resumption {
-                    request.write(&mut head.fields);
-                }
-                PendingRequest::Call(endpoint, credentials, head, false)
-            }
-        };
-        self.charge(client, rate_limit_key, next);
+        let mut request =
+            call::request(endpoint.as_ref().map_or("", EndpointId::as_str), origin, &id);
+        if let Some(resumption) = resumption {
+            resumption.write(&mut request.fields);
+        }
+        let (form, address) = (
+            Form::Tcp(Box::new(request)),
+            client.admission.rate_limit_key(&head.fields, peer.ip()),
+        );
+        self.admit(
+            client,
+            Candidate { endpoint, head, form, address, visit: None, own_response: None },
+        );
     }
 
     /// Handles a stream event from the callee of a TCP call, which has only one valid response.
@@ -61,11 +56,13 @@ impl Exchange {
         serial: u64,
         word: Word,
     ) {
-        let Some(open) = self.call.as_mut().filter(|_| serial == self.serial) else { return };
+        let Some(open) = self.request.call.as_mut().filter(|_| serial == self.serial) else {
+            return;
+        };
         match &word {
             Word::Response { head, end: false } if call::is_response(head) => {}
             Word::Response { head, .. } if call::is_private_refusal(head) => {
-                let reason = if self.presented.is_some() {
+                let reason = if self.request.token.is_some() {
                     Reason::Forbidden
                 } else {
                     Reason::Unauthenticated

@@ -1,7 +1,7 @@
 //! Tells a web server in front of the node which names may get a certificate
 //! (`spec/web-server.md`).
 
-use super::checks::Suspended;
+use super::admission::Suspended;
 use super::{Exchange, Reuse};
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
@@ -54,11 +54,9 @@ impl Exchange {
     pub(super) fn begin_permission(&mut self, client: &mut Client, request: &Request) -> Reuse {
         let record = client.record(&request.head);
         self.open(client, request.end, request.upgrade, record);
-        if let Some(call) = &mut self.call {
+        if let Some(call) = &mut self.request.call {
             call.trail.exclude();
         }
-        // The token of an earlier request does not apply to this one.
-        self.presented = None;
         if let Some(reason) = client.admission.full {
             self.refuse(client, reason);
             return Reuse::Full;
@@ -70,8 +68,8 @@ impl Exchange {
             Permission::Granted => self.answer(client, answer::plain(200, ""), None),
             Permission::Denied => self.answer(client, answer::plain(404, ""), None),
             Permission::IfOnline(endpoint) => {
-                self.serial += 1;
-                self.suspend(client, Check::Online(self.serial, endpoint), Suspended::Reply);
+                let check = Check::Online(self.next_serial(), endpoint);
+                self.suspend(client, check, Suspended::Reply);
             }
         }
         Reuse::Allowed

@@ -1,0 +1,158 @@
+//! Extracts the credentials that a client must present for an endpoint (`spec/access.md`).
+
+use super::{Admission, Refusal, TOKEN_FIELD};
+use crate::access::auth::Token;
+use crate::access::endpoints::passwords::PasswordCheck;
+use crate::access::endpoints::rule::strip_overrides;
+use crate::access::endpoints::{
+    Authentication, Lookup, Rule, Users, basic_challenge, basic_credentials, look_up,
+};
+use crate::access::login::wire;
+use crate::basics::reason::Reason;
+use crate::interface::host::Port;
+use crate::protocols::head::{Fields, RequestHead, valid_value};
+use crate::routing::EndpointId;
+use alloc::boxed::Box;
+use http::Method;
+
+/// The credentials of a request that remain to be checked.
+#[derive(Debug)]
+pub(in crate::server) enum Credentials {
+    /// The request needs no credentials, or its password is known to be correct.
+    NotRequired,
+    /// The request is a CORS preflight that needs no credentials.
+    Preflight,
+    /// A bearer token, which must cover the endpoint.
+    Token(Token),
+    /// A token that the node does not require, but that can identify a private endpoint's owner.
+    Optional(Token),
+    /// A password to compare with a hash.
+    Password(Box<PasswordCheck>),
+    /// The request needs a session or else this token from `Authorization`, which belongs to the
+    /// service if the request has a session.
+    Login(Option<Token>),
+}
+
+impl Admission {
+    /// Extracts the credentials of an HTTP request, and removes the passwords that are meant for the
+    /// node. `known` is the token that the connection presented last.
+    pub(in crate::server) fn http_credentials(
+        &self,
+        rule: Option<&Rule>,
+        endpoint: &EndpointId,
+        head: &mut RequestHead,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        let Some(rule) = rule else { return self.port_credentials(&head.fields, known) };
+        if rule.allow_list().is_some() {
+            // Not even a trusted proxy can name the user of such an endpoint.
+            wire::set_forwarded(&mut head.fields, None);
+        }
+        let is_preflight = rule.admits_preflight(head);
+        let credentials = if is_preflight || rule.has_public_path(head) {
+            strip_overrides(&mut head.fields);
+            rule.strip_password(&mut head.fields);
+            Ok(if is_preflight { Credentials::Preflight } else { Credentials::NotRequired })
+        } else {
+            self.rule_credentials(rule, endpoint, &mut head.fields, known)
+        };
+        // The node's password must not reach the agent.
+        if matches!(rule.authentication, Authentication::Basic(_)) {
+            head.fields.retain(|name, _| !name.eq_ignore_ascii_case(TOKEN_FIELD.as_bytes()));
+        }
+        credentials
+    }
+
+    /// Extracts the credentials of a TCP connection, which has no session and is never exempt.
+    pub(in crate::server) fn tcp_credentials(
+        &self,
+        rule: Option<&Rule>,
+        endpoint: &EndpointId,
+        head: &mut RequestHead,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        let fields = &mut head.fields;
+        if head.method == Method::CONNECT {
+            let wants_password =
+                rule.is_some_and(|it| matches!(it.authentication, Authentication::Basic(_)));
+            use_proxy_credentials(fields, wants_password);
+        }
+        let required = match rule {
+            Some(rule) => self.rule_credentials(rule, endpoint, fields, known)?,
+            None => self.port_credentials(fields, known)?,
+        };
+        if let Credentials::Login(token) = required {
+            return token
+                .map(Credentials::Token)
+                .ok_or(Refusal::ByRule((Reason::Unauthenticated, None)));
+        }
+        if matches!(required, Credentials::NotRequired)
+            && self.settings.tokens.contains(&Port::Upstream)
+            && let Some(Ok(token)) =
+                [TOKEN_FIELD, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
+        {
+            return Ok(Credentials::Optional(Token::new(token)));
+        }
+        Ok(required)
+    }
+
+    fn port_credentials(
+        &self,
+        fields: &Fields,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        let token = self.token(Port::Proxy, fields, known).map_err(Refusal::Plain)?;
+        Ok(token.map_or(Credentials::NotRequired, Credentials::Token))
+    }
+
+    fn rule_credentials(
+        &self,
+        rule: &Rule,
+        endpoint: &EndpointId,
+        fields: &mut Fields,
+        known: Option<&Token>,
+    ) -> Result<Credentials, Refusal> {
+        match &rule.authentication {
+            Authentication::Public => Ok(Credentials::NotRequired),
+            Authentication::Token => self.port_credentials(fields, known),
+            Authentication::Basic(users) => match take_password(rule, users, fields) {
+                Lookup::Accepted => Ok(Credentials::NotRequired),
+                Lookup::Check(check) => Ok(Credentials::Password(check)),
+                Lookup::Rejected => Err(Refusal::ByRule(basic_challenge(endpoint.as_str()))),
+            },
+            // A port that requires no tokens cannot verify any.
+            Authentication::Login(_) => {
+                Ok(match self.token(Port::Proxy, fields, known).ok().flatten() {
+                    Some(token) if fields.get(TOKEN_FIELD).is_some() => Credentials::Token(token),
+                    token => Credentials::Login(token),
+                })
+            }
+            Authentication::Link(_) => Err(Refusal::ByRule((Reason::Forbidden, None))),
+        }
+    }
+}
+
+/// Looks up the Basic credentials, and removes `Authorization` unless it is meant for the service.
+fn take_password(rule: &Rule, users: &Users, fields: &mut Fields) -> Lookup {
+    let is_own = fields.get(TOKEN_FIELD).is_some();
+    let text = basic_credentials(fields, if is_own { TOKEN_FIELD } else { AUTHORIZATION });
+    if !is_own {
+        fields.retain(|name, _| !name.eq_ignore_ascii_case(AUTHORIZATION.as_bytes()));
+    }
+    text.map_or(Lookup::Rejected, |text| look_up(users, &text, &rule.endpoint))
+}
+
+/// Makes `Proxy-Authorization` the header that authenticates the client. Most CONNECT clients
+/// support only the Basic scheme, so its password is the token unless the rule `wants_password`.
+fn use_proxy_credentials(fields: &mut Fields, wants_password: bool) {
+    const NAME: &str = "proxy-authorization";
+    let Some(value) = fields.get(NAME) else { return };
+    let basic = basic_credentials(fields, NAME).filter(|_| !wants_password);
+    let password = basic.as_ref().and_then(|text| text.splitn(2, |byte| *byte == b':').nth(1));
+    let value = password.map_or_else(|| value.to_vec(), |token| [b"Bearer ", token].concat());
+    // A repeated header or a malformed token is invalid, like an empty value.
+    let is_valid = fields.all(NAME).nth(1).is_none() && valid_value(&value);
+    fields.set(TOKEN_FIELD.as_bytes(), if is_valid { value.trim_ascii() } else { b"" });
+}
+
+const AUTHORIZATION: &str = "authorization";

@@ -1,0 +1,240 @@
+//! The responses that the node generates itself. An error is a gRPC status, an HTML page or JSON
+//! (`spec/errors.md`).
+
+use super::Exchange;
+use crate::basics::reason::Reason;
+use crate::interface::note::Note;
+use crate::protocols::head::{Fields, ResponseHead};
+use crate::protocols::http1::rules;
+use crate::protocols::rpc::{Reset, Word};
+use crate::proxy::answer::{self, Reply};
+use crate::proxy::call::{self, Response};
+use crate::proxy::error_page;
+use crate::routing::EndpointId;
+use crate::server::admit::Refusal;
+use crate::server::client::Client;
+use crate::server::connection::Action;
+use alloc::format;
+use alloc::string::String;
+use core::fmt::Display;
+
+/// Whether an error response to a request other than a gRPC call is an HTML page.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub(super) enum Page {
+    /// The client gets JSON.
+    #[default]
+    Unwanted,
+    /// The request is a browser's navigation.
+    Wanted,
+    /// A page is being sent, and counts toward the connection's limit.
+    Sending,
+}
+
+impl Page {
+    /// Classifies a request by its headers.
+    pub(super) fn of(fields: &Fields) -> Self {
+        if error_page::is_navigation(fields) { Self::Wanted } else { Self::Unwanted }
+    }
+}
+
+impl Exchange {
+    /// Refuses a request that has not passed a check.
+    pub(super) fn deny(
+        &mut self,
+        client: &mut Client,
+        endpoint: Option<EndpointId>,
+        refusal: Refusal,
+    ) {
+        match refusal {
+            Refusal::Plain(reason) => self.refuse(client, reason),
+            Refusal::Explained(reason, why) => self.refuse_with(client, reason, &why),
+            Refusal::Quota(quota) => {
+                self.refused_by(quota.key().into());
+                self.refuse_with(client, Reason::QuotaExceeded, &quota);
+            }
+            Refusal::ByRule((reason, hint)) => {
+                // The only 401 with a header of its own is the HTTP Basic challenge.
+                let wants_password = reason == Reason::Unauthenticated && hint.is_some();
+                let why = if wants_password {
+                    &answer::PASSWORD_REQUIRED
+                } else {
+                    answer::message(&reason)
+                };
+                self.send_error(client, (reason, why), hint);
+                self.blame_rule(client, endpoint, reason);
+            }
+        }
+    }
+
+    /// Logs that the rule of `endpoint` has refused the request.
+    pub(super) fn blame_rule(
+        &mut self,
+        client: &mut Client,
+        endpoint: Option<EndpointId>,
+        reason: Reason,
+    ) {
+        let rule = endpoint.as_ref().and_then(|id| client.admission.snapshot.rules.of(id));
+        let (Some(rule), Some(endpoint), Some(call)) = (rule, endpoint, &mut self.request.call)
+        else {
+            return;
+        };
+        let (endpoint, rule) = (endpoint.as_str().into(), rule.endpoint.as_str());
+        call.record.refused_by = Some(format!("rule {rule}"));
+        let address = call.record.client.unwrap_or(client.peer.ip());
+        let note =
+            Note::Denied { endpoint, rule: rule.into(), client: address, reason, suppressed: 0 };
+        client.actions.push_back(Action::note(note));
+    }
+
+    /// Records which rule or quota refused the request.
+    pub(super) fn refused_by(&mut self, name: String) {
+        if let Some(call) = &mut self.request.call {
+            call.record.refused_by = Some(name);
+        }
+    }
+
+    /// Sends an error response, or aborts the response if it has already started.
+    pub(super) fn refuse(&mut self, client: &mut Client, reason: Reason) {
+        self.refuse_with(client, reason, answer::message(&reason));
+    }
+
+    /// Refuses the request with a custom error message, or aborts the response if it has already
+    /// started.
+    pub(super) fn refuse_with(&mut self, client: &mut Client, reason: Reason, why: &dyn Display) {
+        let Some(call) = &mut self.request.call else { return };
+        call.cancel(Reason::Canceled, &mut client.call_actions);
+        if call.response() > Response::Interim {
+            let cut = Word::Reset(Reset { reason, started: true });
+            return client.call_actions.push_back(call::Action::ToCaller(cut));
+        }
+        self.send_error(client, (reason, why), None);
+    }
+
+    /// Sends a response that the node generated itself: an error, or the response to a request that
+    /// is not proxied.
+    pub(super) fn answer(
+        &mut self,
+        client: &mut Client,
+        (head, bytes): Reply,
+        reason: Option<Reason>,
+    ) {
+        self.request.suspended = None;
+        let Some(call) = &mut self.request.call else { return };
+        call.on_local_response(client.clock.now(), head.status, bytes.len(), reason);
+        let end = bytes.is_empty();
+        let body = (!end).then_some(Word::Data { bytes, end: true });
+        let words = [Some(Word::Response { head, end }), body];
+        client.call_actions.extend(words.into_iter().flatten().map(call::Action::ToCaller));
+    }
+
+    /// Sends an error response. `hint` is an additional header.
+    pub(super) fn send_error(
+        &mut self,
+        client: &mut Client,
+        (reason, why): (Reason, &dyn Display),
+        hint: Option<(&'static str, String)>,
+    ) {
+        let Some(call) = &self.request.call else { return };
+        let build = if self.request.grpc { answer::grpc } else { answer::error_with_message };
+        let mut reply = build(reason, why, &call.record.id);
+        if let Some((name, value)) = hint {
+            reply.0.fields.set(name.as_bytes(), value.as_bytes());
+        }
+        if self.can_send_page(client) {
+            reply = self.page(client, reply.0, (reason, why));
+        } else {
+            error_page::mark_json(&mut reply.0);
+        }
+        self.answer(client, reply, Some(reason));
+    }
+
+    /// Sends an error page with its own title, and with HTML after its message. Returns `false` if
+    /// the request gets no page.
+    pub(super) fn send_titled_page(
+        &mut self,
+        client: &mut Client,
+        (reason, why): (Reason, &dyn Display),
+        title: &str,
+        html: &str,
+    ) -> bool {
+        if !(self.can_send_page(client) && self.reserve_page(client)) {
+            return false;
+        }
+        let id = self.request.call.as_ref().map_or("", |call| call.record.id.as_str());
+        let (head, _) = answer::error_response(reason, "");
+        let text = error_page::Text { title, message: &error_page::sentence(why), html };
+        let reply =
+            error_page::render(&client.admission.snapshot.error_page, head, reason, &text, id);
+        self.answer(client, reply, Some(reason));
+        true
+    }
+
+    /// Handles the head of a response, which may be the JSON error with which an agent denies a
+    /// request. Returns `true` if that response was replaced with a page.
+    pub(super) fn replace_agent_error(
+        &mut self,
+        client: &mut Client,
+        head: &mut ResponseHead,
+    ) -> bool {
+        let Some(reason) = agent_error(head) else { return false };
+        if !self.can_send_page(client) {
+            error_page::mark_json(head);
+            return false;
+        }
+        let Some(call) = self.request.call.as_mut().filter(|call| call.awaits_response()) else {
+            return false;
+        };
+        call.cancel(Reason::Canceled, &mut client.call_actions);
+        let (mut own, _) = answer::error_response(reason, "");
+        for name in ["www-authenticate", "allow"] {
+            if let Some(value) = head.fields.get(name) {
+                own.fields.set(name.as_bytes(), value);
+            }
+        }
+        let reply = self.page(client, own, (reason, &reason));
+        // The node logs and counts the request as it would with the agent's own response.
+        self.answer(client, reply, None);
+        true
+    }
+
+    /// Counts another kind of large response as a page. Returns `false` at the limit.
+    pub(super) const fn reserve_page(&mut self, client: &mut Client) -> bool {
+        let is_free = client.pages < PAGES_MAX;
+        if is_free {
+            self.request.page = Page::Sending;
+            client.pages += 1;
+        }
+        is_free
+    }
+
+    fn can_send_page(&self, client: &Client) -> bool {
+        self.request.page == Page::Wanted && !self.request.grpc && client.pages < PAGES_MAX
+    }
+
+    fn page(
+        &mut self,
+        client: &mut Client,
+        head: ResponseHead,
+        error: (Reason, &dyn Display),
+    ) -> Reply {
+        self.request.page = Page::Sending;
+        client.pages += 1;
+        let id = self.request.call.as_ref().map_or("", |call| call.record.id.as_str());
+        error_page::respond(&client.admission.snapshot.error_page, head, error, id)
+    }
+}
+
+/// Returns the reason of an error response that an agent generated itself.
+fn agent_error(head: &ResponseHead) -> Option<Reason> {
+    let status = head.status.as_u16();
+    let code = (status >= 400).then(|| head.fields.get(rules::ERROR)).flatten()?;
+    let is_it = |reason: &Reason| {
+        let codes = reason.told();
+        codes.status == status && codes.code.as_bytes() == code
+    };
+    Reason::ALL.iter().copied().find(is_it)
+}
+
+/// The maximum number of pages that wait to be sent on one connection. An HTTP/2 client that grants
+/// no flow-control credit could otherwise make the node buffer a page for each of its streams.
+const PAGES_MAX: u8 = 8;

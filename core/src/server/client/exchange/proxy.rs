@@ -1,0 +1,202 @@
+//! Proxies an admitted request, and relays the events of its call.
+
+use super::admission::{Candidate, Form};
+use super::{Exchange, InFlight};
+use crate::access::endpoints::preflight::strip_preflight_response;
+use crate::basics::machine::next_action;
+use crate::basics::reason::Reason;
+use crate::protocols::head::ResponseHead;
+use crate::protocols::http1::rules;
+use crate::protocols::http2;
+use crate::protocols::rpc::{Reset, Word};
+use crate::proxy::answer;
+use crate::proxy::call::{self, Placement, Response};
+use crate::server::access::Access;
+use crate::server::client::Client;
+use crate::server::client::forward::{self, RequestContext};
+use crate::server::connection::Action;
+use crate::server::message::PendingCall;
+use alloc::boxed::Box;
+use bytes::BytesMut;
+use http::Version;
+
+impl Exchange {
+    /// Rewrites the head of a request that has passed all checks, and starts its call.
+    pub(super) fn start_call(&mut self, client: &mut Client, candidate: Candidate) {
+        let Candidate { endpoint, mut head, form, own_response, .. } = candidate;
+        let InFlight { call, token, login, grpc, .. } = &mut self.request;
+        let (Some(call), Ok(endpoint)) = (call, endpoint) else { return };
+        let access = token.as_ref().and_then(|token| token.access());
+        if let Some(subject) =
+            access.map(Access::name).filter(|it| !it.is_empty() && client.settings.log_requests)
+        {
+            call.record.subject = Some(subject.into());
+        }
+        if let Some(reply) = own_response {
+            return self.answer(client, *reply, None);
+        }
+        let (version, end, upgrade) = match form {
+            Form::Http { version, end, upgrade } => (version, end, upgrade),
+            Form::Tcp(mut head) => {
+                if let Some(access) = access {
+                    head.fields.push(rules::USER.as_bytes(), access.user().as_bytes());
+                }
+                let key = endpoint.tcp_key().expect("admission has validated the ID");
+                return call.begin(client.clock.now(), key, *head, false, &mut client.call_actions);
+            }
+        };
+        let context = RequestContext {
+            settings: &client.settings,
+            peer: client.peer.ip(),
+            address: &client.address,
+            scheme: client.scheme,
+            trusted: client.settings.trusts(client.peer.ip()),
+            version,
+            upgrade,
+            certificate: client.certificate.as_deref(),
+            request_id: &call.record.id,
+        };
+        // Connection-bound authentication needs a connection that carries one client's requests,
+        // one at a time. A proxy may share a connection among clients, and HTTP/2 has concurrent
+        // requests that one service connection cannot carry.
+        let is_exclusive = !context.trusted && version != Version::HTTP_2;
+        client.connection_auth |= is_exclusive && rules::uses_connection_auth(&head.fields);
+        forward::request(&mut head, &context);
+        if client.connection_auth {
+            let connection = forward::new_id(!client.salt);
+            head.fields.push(rules::CONNECTION.as_bytes(), connection.as_bytes());
+        }
+        if !(end || upgrade || *grpc) {
+            head.fields.push(rules::DUPLEX.as_bytes(), b"1");
+        }
+        if let Some(login) = login {
+            login.write_user(&mut head.fields);
+        }
+        call.begin(client.clock.now(), endpoint, head, end, &mut client.call_actions);
+    }
+
+    /// Returns the next stream event for the client. `Credit` allows more of the request body, and
+    /// `Reset` aborts the response.
+    pub(in crate::server::client) fn poll(&mut self, client: &mut Client) -> Option<Word> {
+        while let Some(action) = next_action(&mut client.call_actions, false) {
+            match action {
+                call::Action::ToCaller(Word::Reset(reset)) => return Some(self.cut(reset)),
+                call::Action::ToCaller(mut word) => {
+                    if let Word::Response { head, .. } = &mut word {
+                        self.request.vary.apply(head);
+                    }
+                    return Some(word);
+                }
+                call::Action::Refuse(reason) => self.refuse(client, reason),
+                call::Action::Route { endpoint, tried, head, end } => {
+                    let call = client.call(self.next_serial());
+                    let pending = PendingCall { call, endpoint, tried, head, end };
+                    let token = self.subject(client);
+                    client.actions.push_back(Action::Begin(Box::new(pending), token));
+                }
+                call::Action::ToCallee(..)
+                | call::Action::Leave(_)
+                | call::Action::Avoid(_)
+                | call::Action::Busy(_)
+                | call::Action::Over(_) => client.carry_out(self.serial, action),
+            }
+        }
+        None
+    }
+
+    /// Returns the event that ends an interrupted response. For gRPC this is a status trailer if
+    /// possible, because gRPC clients treat a reset as a defect but can retry on a status.
+    fn cut(&mut self, reset: Reset) -> Word {
+        match &self.request.call {
+            Some(call)
+                if core::mem::take(&mut self.request.can_end_with_status)
+                    && call.response() < Response::Ended =>
+            {
+                Word::Trailers(answer::grpc_status(reset.reason, &reset.reason, &call.record.id))
+            }
+            Some(_) | None => Word::Reset(reset),
+        }
+    }
+
+    /// Handles request body data or trailers from the client.
+    pub(in crate::server::client) fn caller_event(&mut self, client: &mut Client, mut word: Word) {
+        if self.request.suspended.is_some() && self.feed_intake(client, &word) {
+            return;
+        }
+        if let Word::Trailers(fields) = &mut word {
+            rules::strip_trailers(fields);
+        }
+        if let Some(call) = &mut self.request.call {
+            call.on_caller_event(client.clock.now(), word, &mut client.call_actions);
+        }
+    }
+
+    /// Records that `count` bytes of the response body were written to the client's socket.
+    pub(in crate::server::client) fn on_written(&mut self, client: &mut Client, count: usize) {
+        if let Some(call) = &mut self.request.call {
+            call.on_written(count, &mut client.call_actions);
+        }
+    }
+
+    /// Delivers the routing result (a target, or `None` if there is no upstream) to the call with
+    /// serial number `serial`. Returns whether the call should still be sent.
+    pub(in crate::server::client) fn placed(
+        &mut self,
+        client: &mut Client,
+        serial: u64,
+        place: Option<Placement>,
+    ) -> bool {
+        let found = place.ok_or(client.admission.no_upstream_reason());
+        let call = self.request.call.as_mut().filter(|_| serial == self.serial);
+        call.is_some_and(|call| call.on_routed(client.clock.now(), found, &mut client.call_actions))
+    }
+
+    /// Handles a stream event from the callee, for the call with serial number `serial`. `full`
+    /// means that the client's output buffer is over its limit.
+    pub(in crate::server::client) fn callee_event(
+        &mut self,
+        client: &mut Client,
+        serial: u64,
+        mut word: Word,
+        full: bool,
+    ) {
+        if let Word::Response { head, .. } = &mut word
+            && serial == self.serial
+            && (self.request.is_exempt_preflight && self.answer_preflight(client, head)
+                || client.admission.snapshot.login.is_some()
+                    && self.intercept_response(client, head)
+                || self.replace_agent_error(client, head))
+        {
+            return;
+        }
+        let Some(call) = self.request.call.as_mut().filter(|_| serial == self.serial) else {
+            return;
+        };
+        if let Word::Response { head, .. } = &mut word {
+            forward::response(head, &client.settings);
+            let fields = &head.fields;
+            self.request.can_end_with_status = self.request.grpc
+                && http2::is_grpc(fields)
+                && fields.get("content-length").is_none();
+        } else if let Word::Trailers(fields) = &mut word {
+            rules::strip_response_trailers(fields);
+        }
+        call.on_callee_event(client.clock.now(), word, full, &mut client.call_actions);
+    }
+
+    /// Responds with only the status and the CORS headers of the service's final response. Returns
+    /// `false` if `head` is not that response.
+    #[cold]
+    fn answer_preflight(&mut self, client: &mut Client, head: &mut ResponseHead) -> bool {
+        strip_preflight_response(&mut head.fields);
+        let is_final = !head.status.is_informational();
+        let Some(call) =
+            self.request.call.as_mut().filter(|call| is_final && call.awaits_response())
+        else {
+            return false;
+        };
+        call.cancel(Reason::Canceled, &mut client.call_actions);
+        self.answer(client, (head.clone(), BytesMut::new()), None);
+        true
+    }
+}

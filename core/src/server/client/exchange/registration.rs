@@ -1,0 +1,91 @@
+//! An agent's registration on the proxy port.
+
+use super::Exchange;
+use super::admission::{OwnRequest, Suspended};
+use crate::access::auth::Token;
+use crate::access::quotas::Owner;
+use crate::basics::reason::Reason;
+use crate::interface::host::Port;
+use crate::protocols::http1::server::Request;
+use crate::proxy::call::Record;
+use crate::server::access::Access;
+use crate::server::admit::Refusal;
+use crate::server::client::Client;
+use crate::server::connection::{Action, Admitted};
+use alloc::boxed::Box;
+
+/// A valid registration whose token has not been checked yet.
+#[derive(Debug)]
+pub(super) struct Registration {
+    admitted: Admitted,
+    token: Result<Option<Token>, Reason>,
+    /// A refused registration is logged as a failed request.
+    record: Record,
+    end: bool,
+}
+
+impl Exchange {
+    /// Handles an agent registration on the proxy port.
+    pub(in crate::server::client) fn register(&mut self, client: &mut Client, request: &Request) {
+        let (head, end, admission) = (&request.head, request.end, &client.admission);
+        client.actions.extend(admission.returning_agent(head).map(Action::Returned));
+        let record = client.record(head);
+        let own = match admission.registration(request, Port::Proxy, client.peer.ip()) {
+            Ok(admitted) => {
+                let token = admission.token(Port::Upstream, &head.fields, None);
+                OwnRequest::Register(Box::new(Registration { admitted, token, record, end }))
+            }
+            Err(reason) => {
+                self.open(client, end, false, record);
+                OwnRequest::Refuse(Refusal::Plain(reason))
+            }
+        };
+        self.charge(client, &head.fields, own);
+    }
+
+    /// Continues a registration that has passed the per-address rate limit.
+    pub(super) fn check_registration(&mut self, client: &mut Client, agent: Box<Registration>) {
+        match agent.token.clone() {
+            Ok(Some(token)) => {
+                let owner = Owner::at(client.peer.ip());
+                let check = self.present((Port::Upstream, token), &agent.admitted.endpoint, owner);
+                self.suspend(client, check, Suspended::Registration(agent));
+            }
+            other => self.finish_registration(client, *agent, other.map(|_| None)),
+        }
+    }
+
+    /// Accepts or refuses a registration, given what its token allows.
+    pub(super) fn finish_registration(
+        &mut self,
+        client: &mut Client,
+        agent: Registration,
+        access: Result<Option<Access>, Reason>,
+    ) {
+        let token = agent.token.clone().ok().flatten();
+        match access {
+            Ok(_) if client.leaving => {
+                self.refuse_registration(client, agent, Refusal::Plain(Reason::Draining))
+            }
+            Ok(access) => {
+                self.registration =
+                    Some(Box::new(Admitted { token: token.zip(access), ..agent.admitted }));
+            }
+            Err(reason) => {
+                client.actions.extend(agent.admitted.refusal(token.as_ref(), reason));
+                self.refuse_registration(client, agent, Refusal::Plain(reason));
+            }
+        }
+    }
+
+    /// Refuses a registration. The connection remains an ordinary client connection.
+    pub(super) fn refuse_registration(
+        &mut self,
+        client: &mut Client,
+        agent: Registration,
+        refusal: Refusal,
+    ) {
+        self.open(client, agent.end, false, agent.record);
+        self.deny(client, None, refusal);
+    }
+}
