@@ -6,8 +6,6 @@ use thiserror::Error;
 ///
 /// Each reason maps to exactly one HTTP status, one WebSocket close code, one RPC code and one
 /// stable error code. `spec/errors.md` lists them.
-// These error messages are copied unescaped into JSON and `grpc-message`, so they must not contain
-// `"`, `\` or `%`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Error)]
 #[non_exhaustive]
 pub enum Reason {

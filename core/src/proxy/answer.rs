@@ -4,9 +4,12 @@ use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::proxy::exposition::Written;
 use alloc::format;
+use alloc::string::{String, ToString as _};
 use bytes::BytesMut;
 use core::fmt::Display;
 use http::StatusCode;
+use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use serde_json::Value;
 
 /// Builds the error response for `reason`, with a JSON body (see `spec/errors.md`).
 pub(crate) fn error_response(reason: Reason, request_id: &str) -> Reply {
@@ -26,13 +29,9 @@ const TOKEN_REQUIRED: &str = "a valid bearer token is required";
 pub(crate) const PASSWORD_REQUIRED: &str =
     "a valid username and password are required (HTTP Basic authentication)";
 
-/// Builds the error response for `reason` with a custom message. The message is not escaped, so it
-/// must be valid inside a JSON string.
+/// Builds the error response for `reason` with a custom message.
 pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let codes = reason.told();
-    let code = codes.code;
-    let body =
-        format!("{{\"error\":\"{why}\",\"code\":\"{code}\",\"request_id\":\"{request_id}\"}}\n");
     let mut fields = Fields::with_capacity(4, 128);
     fields.push(b"content-type", b"application/json");
     if matches!(codes.status, 429 | 503) {
@@ -46,7 +45,13 @@ pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: 
     } else if reason == Reason::Unauthenticated {
         fields.push(b"www-authenticate", b"Bearer");
     }
-    respond(codes.status, fields, &body)
+    respond(codes.status, fields, &error_body(why, codes.code, request_id))
+}
+
+/// Formats the JSON body of an error response. The message and the request ID can be any text.
+pub(crate) fn error_body(why: &dyn Display, code: &str, request_id: &str) -> String {
+    let (why, request_id) = (Value::from(why.to_string()), Value::from(request_id));
+    format!("{{\"error\":{why},\"code\":\"{code}\",\"request_id\":{request_id}}}\n")
 }
 
 /// Builds the error response for a gRPC call: headers only, with no body (see `spec/errors.md`).
@@ -62,6 +67,7 @@ pub(crate) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -
     let mut fields = Fields::with_capacity(3, 192);
     fields.push(b"grpc-status", format!("{}", codes.grpc()).as_bytes());
     let message = format!("{why} ({}, request {request_id})", codes.code);
+    let message = utf8_percent_encode(&message, GRPC_ESCAPED).to_string();
     fields.push(b"grpc-message", message.as_bytes());
     fields
 }
@@ -125,8 +131,35 @@ fn sized(status: StatusCode, mut fields: Fields, body: &[u8]) -> Reply {
     (ResponseHead::new(status, phrase.as_bytes(), fields), BytesMut::from(body))
 }
 
+/// The ASCII characters that gRPC requires to be percent-encoded in `grpc-message`.
+const GRPC_ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
+
 /// The Content Security Policy (level 3) of the admin pages. It allows scripts, styles and requests
 /// only from the same origin, and images only from `data:` URLs. Scripts cannot turn text into HTML.
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
     connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
     require-trusted-types-for 'script'; trusted-types 'none'";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn json_error_keeps_its_key_order_and_escapes_its_text() {
+        let body = |why: &str, id| error_with_message(Reason::Forbidden, &why, id).1;
+        let plain = "{\"error\":\"a/b: 'c'\",\"code\":\"forbidden\",\"request_id\":\"7f\"}\n";
+        assert_eq!(body("a/b: 'c'", "7f"), plain);
+        let text = "\",\"code\":\"other\\\r\n\0é";
+        let parsed: Value = serde_json::from_slice(&body(text, text)).unwrap();
+        let expected =
+            serde_json::json!({ "error": text, "code": "forbidden", "request_id": text });
+        assert_eq!(parsed, expected);
+    }
+
+    #[test]
+    fn grpc_message_is_percent_encoded() {
+        let fields = grpc_status(Reason::Forbidden, &"\"5%\" ~\\\r\n\x7fé", "7\n");
+        let expected = b"\"5%25\" ~\\%0D%0A%7F%C3%A9 (forbidden, request 7%0A)";
+        assert_eq!(fields.get("grpc-message"), Some(&expected[..]));
+    }
+}

@@ -178,7 +178,7 @@ impl Intake {
 
     fn refuse_body(&self) -> Next {
         let why = format!("the request body is larger than {} bytes", self.body_max);
-        let json = format!(r#"{{"error":"{why}","code":"body_too_large","request_id":""}}"#) + "\n";
+        let json = answer::error_body(&why, "body_too_large", "");
         Next::Reply(answer::json(413, json.as_bytes()))
     }
 

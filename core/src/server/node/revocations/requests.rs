@@ -90,9 +90,7 @@ pub(in crate::server) fn refusal(reason: Reason, why: &str) -> Response {
 
 /// Returns the response to a request that would close the tunnels of several issuers.
 pub(super) fn ambiguous(issuers: &BTreeSet<RevokedName>) -> Response {
-    // Error messages are not escaped for JSON.
-    let is_unsafe = |sign: char| !sign.is_ascii_graphic() || matches!(sign, '"' | '\\');
-    let names = issuers.iter().take(ISSUERS_NAMED).map(|one| one.text().replace(is_unsafe, "?"));
+    let names = issuers.iter().take(ISSUERS_NAMED).map(RevokedName::text);
     let why = format!(
         "nothing was revoked, because tokens of {} issuers have this name ({}): choose one with \
          --issuer (the issuer parameter), or all with --issuer '*'",

@@ -218,8 +218,8 @@ impl AgentConnection {
 
 /// Returns the response to an agent of a suspended tenant. With status 403, the agent would exit.
 fn suspension() -> answer::Reply {
-    let json = format!(r#"{{"error":"{SUSPENDED}","code":"tenant_suspended","request_id":""}}"#);
-    let mut reply = answer::json(423, (json + "\n").as_bytes());
+    let json = answer::error_body(&SUSPENDED, "tenant_suspended", "");
+    let mut reply = answer::json(423, json.as_bytes());
     reply.0.fields.push(b"retry-after", b"1");
     reply
 }
