@@ -44,7 +44,7 @@ impl Write for AccessFile {
             let hint = "cannot write the access log, so entries are lost; make sure that \
                 access-log.file is writable and the disk has free space";
             tracing::warn!(
-                target: super::PROCESS, %file, %why, hint,
+                target: super::event::PROCESS, %file, %why, hint,
                 "requests cannot be logged there"
             );
         }

@@ -1,6 +1,6 @@
 //! A bounded output queue with a background writer thread.
 
-use super::is_broken_pipe;
+use super::console::is_broken_pipe;
 use crate::sys::thread::{lock, spawn};
 use std::io::{self, Write};
 use std::mem;

@@ -1,6 +1,7 @@
 //! Log events about files that are reloaded at run time.
 
 use super::event::PROCESS;
+use std::path::Path;
 
 /// Logs that the template for error pages was reloaded.
 pub(crate) fn error_page_reloaded() {
@@ -29,4 +30,92 @@ pub(crate) fn config_unusable(why: &str) {
 pub(crate) fn restart_required(keys: &str) {
     let hint = "these keys keep their previous values until you restart the agent";
     tracing::warn!(target: PROCESS, keys, hint, "some configuration changes require a restart");
+}
+
+/// Logs that a port reloaded its certificates.
+pub(crate) fn certificates_reloaded(port: &str) {
+    let hint = "reloaded the TLS certificates; new connections use them";
+    tracing::info!(
+        target: PROCESS, port, hint,
+        "its certificates have changed: the new ones are used"
+    );
+}
+
+/// Logs that a port's new certificates are invalid and the previous ones remain in use.
+pub(crate) fn certificates_unusable(port: &str, why: &str) {
+    let what = "its certificates have changed and cannot be used: it keeps the old ones";
+    let hint = "cannot reload the TLS certificates, so the previous ones remain in use; fix the \
+        files, which are reloaded automatically";
+    tracing::warn!(target: PROCESS, port, why, hint, "{what}");
+}
+
+/// Logs that a port reloaded its token keys or rules.
+pub(crate) fn tokens_reloaded(port: &str) {
+    let hint = "reloaded the port's token keys and rules";
+    tracing::info!(
+        target: PROCESS, port, hint,
+        "its keys or rules for tokens have changed: they are used"
+    );
+}
+
+/// Logs that a port's new token keys or rules are invalid and the previous ones remain in effect.
+pub(crate) fn tokens_unusable(port: &str, why: &str) {
+    let what =
+        "its keys or rules for tokens have changed and cannot be used: it keeps the old ones";
+    let hint = "cannot reload the port's token keys or rules, so the previous ones remain in \
+        effect; fix the files, which are reloaded automatically";
+    tracing::warn!(target: PROCESS, port, why, hint, "{what}");
+}
+
+/// Logs that the cluster keys were reloaded, and their number.
+pub(crate) fn cluster_keys_reloaded(keys: usize) {
+    tracing::info!(target: PROCESS, keys, "reloaded cluster.keys-file");
+}
+
+/// Logs that the cluster keys file is invalid and the previous keys remain in use.
+pub(crate) fn cluster_keys_unusable(why: &str) {
+    let hint = "the previous keys remain in use; fix the file, which is reloaded automatically";
+    tracing::warn!(target: PROCESS, why, hint, "cannot reload cluster.keys-file");
+}
+
+/// Logs that the endpoints file was reloaded.
+pub(crate) fn endpoints_reloaded() {
+    let hint = "reloaded the endpoint rules";
+    tracing::info!(target: PROCESS, hint, "proxy.endpoints-file has changed: its rules hold");
+}
+
+/// Logs that the endpoints file is invalid and the previous rules remain in effect.
+pub(crate) fn endpoints_unusable(why: &str) {
+    let what = "proxy.endpoints-file has changed and cannot be used: the old rules hold";
+    let hint = "cannot reload the endpoint rules, so the previous rules remain in effect; fix the \
+        file, which is reloaded automatically";
+    tracing::warn!(target: PROCESS, why, hint, "{what}");
+}
+
+/// Logs that a users file for HTTP Basic authentication was reloaded.
+pub(crate) fn users_changed(file: &Path) {
+    let (file, what) = (file.display(), "users-file has changed: its names and passwords hold");
+    let hint = "reloaded the users for HTTP Basic authentication";
+    tracing::info!(target: PROCESS, %file, hint, "{what}");
+}
+
+/// Logs that the users file is invalid and the previous users remain in effect.
+pub(crate) fn users_unusable(why: &str) {
+    let what = "users-file has changed and cannot be used: the old names and passwords hold";
+    let hint = "cannot reload the users for HTTP Basic authentication, so the previous users \
+        remain in effect; fix the file, which is reloaded automatically";
+    tracing::warn!(target: PROCESS, why, hint, "{what}");
+}
+
+/// Logs that a users file has errors, and that only its valid lines are in effect.
+pub(crate) fn users_invalid(why: &str) {
+    let hint = "only the users on valid lines can log in; fix the file, which is reloaded \
+        automatically";
+    tracing::warn!(target: PROCESS, why, hint, "users-file has changed and cannot be used in full");
+}
+
+/// Logs that a users file is valid but admits nobody.
+pub(crate) fn users_empty(file: &Path) {
+    let (file, hint) = (file.display(), "nobody can log in; add a line of the form NAME:PASSWORD");
+    tracing::warn!(target: PROCESS, %file, hint, "users file has no users");
 }

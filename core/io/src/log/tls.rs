@@ -6,6 +6,7 @@ use crate::sys::thread::lock;
 use pico_core::host::Port;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::Mutex;
 
 /// Logs a failed handshake whose cause a `TlsError` cannot express. The caller limits the rate.
@@ -36,6 +37,36 @@ pub(crate) fn outbound_rejected(peer: SocketAddr, why: &str, hint: &'static str)
 pub fn last_outbound_rejection() -> Option<String> {
     let recent = lock(&RECENT);
     recent.back().map(|logged| format!("{}: {}", logged.why, logged.hint))
+}
+
+/// Logs that a peer's certificate is not valid for the expected host name. Consecutive identical
+/// mismatches are logged once.
+pub(crate) fn certificate_name_mismatch(expected: &str, presented: &[String]) {
+    static LAST_LOGGED: Mutex<String> = Mutex::new(String::new());
+    // rustls formats each name like `DnsName("example.com")`.
+    let names = presented.iter().map(|name| name.split('"').nth(1).unwrap_or(name));
+    let names = names.collect::<Vec<_>>().join(", ");
+    let mismatch = format!("{expected} {names}");
+    let mut last = lock(&LAST_LOGGED);
+    if *last != mismatch {
+        let hint = "the certificate is not valid for the expected host name; connect to one of its \
+            names, or set tls.server-name";
+        tracing::warn!(target: PROCESS, expected, names, hint, "a certificate is for other names");
+        *last = mismatch;
+    }
+}
+
+/// Logs that a certificate expires in `days` days or, for `None`, that it has expired.
+pub(crate) fn certificate_expiring(port: &str, file: &Path, days: Option<u64>) {
+    let file = file.display();
+    if let Some(days) = days {
+        let hint = "the certificate expires soon; renew it and replace the file, which is reloaded \
+            automatically";
+        tracing::warn!(target: PROCESS, port, %file, days, hint, "a certificate ends soon");
+    } else {
+        let hint = "renew the certificate and replace the file, which is reloaded automatically";
+        tracing::error!(target: PROCESS, port, %file, hint, "a certificate has expired");
+    }
 }
 
 struct Logged {

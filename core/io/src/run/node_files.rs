@@ -166,7 +166,7 @@ impl ExpiryMonitor {
         for (file, Summary { expiry, .. }) in certificates {
             if expiry.urgency(now) != Urgency::Fresh {
                 let days = expiry.at.checked_sub(now).map(|left| left / DAY);
-                log::certificate_expiring(port.name(), &file, days);
+                log::tls::certificate_expiring(port.name(), &file, days);
             }
         }
     }

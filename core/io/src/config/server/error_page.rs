@@ -39,9 +39,9 @@ impl ErrorPageFile {
         match self.0.reload_if_changed() {
             Some(Change::Applied) => {
                 apply(self.0.get());
-                log::reload::error_page_reloaded();
+                log::error_page_reloaded();
             }
-            Some(Change::Invalid(why)) => log::reload::error_page_unusable(&why),
+            Some(Change::Invalid(why)) => log::error_page_unusable(&why),
             None => {}
         }
         self.0.is_unusable()

@@ -56,7 +56,7 @@ impl WatchedFile {
         };
         let before = mem::replace(&mut self.state, State::Invalid(why.clone()));
         if !matches!(before, State::Invalid(logged) if logged == why) {
-            log::reload::config_unusable(&why.replace('\n', "; "));
+            log::config_unusable(&why.replace('\n', "; "));
         }
         SETTLE_TIME
     }

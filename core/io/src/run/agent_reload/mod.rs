@@ -132,10 +132,10 @@ impl Reloader {
         self.exposed.update(&agent);
         (self.reload.notify)(&agent, &changes);
         let count = |kind| changes.iter().filter(|(change, _)| *change == kind).count();
-        log::reload::config_reloaded([Change::Added, Change::Changed, Change::Removed].map(count));
+        log::config_reloaded([Change::Added, Change::Changed, Change::Removed].map(count));
         agent.warnings().iter().for_each(Warning::log);
         if !fixed.is_empty() {
-            log::reload::restart_required(&fixed.join(", "));
+            log::restart_required(&fixed.join(", "));
         }
         for ((worker, id), difference) in differences {
             let message = match difference {

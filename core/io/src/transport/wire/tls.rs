@@ -466,7 +466,7 @@ fn reason(error: &Error) -> TlsError {
             CertificateError::Revoked => TlsError::Revoked,
             CertificateError::UnknownIssuer => TlsError::UnknownIssuer,
             CertificateError::NotValidForNameContext { expected, presented } => {
-                log::certificate_name_mismatch(&expected.to_str(), presented);
+                log::tls::certificate_name_mismatch(&expected.to_str(), presented);
                 TlsError::WrongName
             }
             CertificateError::NotValidForName => TlsError::WrongName,
