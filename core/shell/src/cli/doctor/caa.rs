@@ -1,6 +1,8 @@
 //! Checks whether CAA records (RFC 8659) allow the CA to issue a certificate.
 
+use super::context::Context;
 use super::dns::Resolver;
+use super::requests::get_directory;
 use super::{Problem, list};
 use simple_dns::rdata::CAA;
 use std::{fmt, io, iter};
@@ -94,15 +96,19 @@ impl fmt::Display for Policy {
 /// Checks `names` against the names under which the CA appears in CAA records. Returns a remark if
 /// there are records but no such names, as with a private CA that ignores CAA.
 pub(super) fn check<'a>(
+    cx: &Context,
     names: impl Iterator<Item = &'a str>,
-    resolver: &Resolver,
-    identities: impl FnOnce() -> Vec<String>,
 ) -> Result<Option<String>, Problem> {
+    let Some(acme) = &cx.acme else { return Ok(None) };
     // Some local resolvers cannot look up CAA records, which does not affect the CA.
-    let policies = names.map_while(|name| Policy::find(name, resolver).ok());
+    let policies = names.map_while(|name| Policy::find(name, &cx.resolver).ok());
     let policies: Vec<_> = policies.flatten().collect();
     let Some(first) = policies.first() else { return Ok(None) };
-    let identities = identities();
+    let identities = if acme.has_public_ca() {
+        vec!["letsencrypt.org".into()]
+    } else {
+        get_directory(cx).map(|it| identities(&it.body)).unwrap_or_default()
+    };
     let Some(identity) = identities.first() else {
         if let Some(policy) = policies.iter().find(|policy| policy.forbids_every_ca()) {
             return Ok(Some(format!(
@@ -122,7 +128,7 @@ pub(super) fn check<'a>(
 }
 
 /// Returns `meta.caaIdentities` of an ACME directory (RFC 8555, section 7.1.1).
-pub(super) fn identities(directory: &[u8]) -> Vec<String> {
+fn identities(directory: &[u8]) -> Vec<String> {
     let directory: serde_json::Value = serde_json::from_slice(directory).unwrap_or_default();
     let all = directory["meta"]["caaIdentities"].as_array().into_iter().flatten();
     all.filter_map(|identity| identity.as_str().map(String::from)).collect()

@@ -1,13 +1,14 @@
-//! Interprets a node's `/status/certificates`, and failed TLS handshakes.
+//! The check of the server's certificates, through `/status/certificates` and TLS handshakes.
 
+use super::context::Context;
 use super::dns::Resolver;
 use super::origin::Origin;
 use super::probe::ACCESS_DENIED;
 use super::subject::Subject;
-use super::{Problem, caa, list};
+use super::{Outcome, Problem, caa, cluster, list};
 use crate::cli::admin::Session;
 use crate::cli::cert::quoted;
-use crate::cli::local_node::CA_FILE_NAME;
+use crate::cli::local_node::{CA_FILE_NAME, LocalNode};
 use pico_core::host::Fault;
 use pico_core::internal::certificates::{Page, Row};
 use pico_core::note::TlsError;
@@ -15,6 +16,55 @@ use pico_io::http_client::Error;
 use pico_io::log::outage::CERTIFICATE_REQUIRED;
 use pico_io::log::tls::last_outbound_rejection;
 use pico_io::sys::clock::Clock;
+use std::collections::BTreeSet;
+
+/// Checks that every address presents a valid certificate for every name, and that no renewal
+/// is failing.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    let all = cx.admin.as_mut().map(fetch).unwrap_or_default();
+    let (known, custom): (Vec<_>, _) = all.into_iter().partition(|row| is_own(cx, row));
+    cx.custom.certificates = custom;
+    if let Some((row, problem)) =
+        known.iter().find_map(|row| Some((row, problem(row, &cx.resolver)?)))
+    {
+        let problem = problem.caused_by(cx.obstacles().of_order(row, &cx.resolver));
+        return Err(match (&mut cx.admin, cx.subject.node()) {
+            (Some(admin), Some(node)) if row.file.is_none() => {
+                cluster::blame_join(problem, admin, &node.server, &cx.resolver)
+            }
+            _ => problem,
+        });
+    }
+    let mut names = BTreeSet::new();
+    for origin in cx.origins.clone().into_iter().filter(|origin| origin.secure) {
+        let each = origin.addresses.iter().map(|ip| vec![*ip]);
+        // Behind a proxy, the addresses are unknown.
+        for addresses in each.chain(origin.addresses.is_empty().then(Vec::new)) {
+            let origin = Origin { addresses, ..origin.clone() };
+            let Err(error) = cx.requester.get(&origin, &[]) else { continue };
+            if cx.subject.tls.cert.is_some() || !requires_mtls(&error) {
+                let problem = handshake_problem(&cx.subject, &origin, &error);
+                return Err(problem.caused_by(cx.obstacles().of_request(&origin)));
+            }
+            cx.lacks_certificate = true;
+        }
+        names.insert(origin.name);
+    }
+    if names.is_empty() {
+        return Ok(Outcome::Skipped("the server does not use TLS".into()));
+    }
+    let expiry = known.iter().filter_map(|one| one.not_after).min().and_then(Clock::utc);
+    let expiry = expiry.map(|at| format!(", until {at}")).unwrap_or_default();
+    Ok(Outcome::Passed(format!("valid for {}{expiry}", list(&names))))
+}
+
+/// Returns `false` for the automatic certificate of a custom domain.
+pub(super) fn is_own(cx: &Context, row: &Row) -> bool {
+    let mut domains = cx.subject.node().into_iter().flat_map(LocalNode::acme_domains);
+    row.file.is_some()
+        || cx.origins.iter().any(|origin| origin.name == row.name)
+        || domains.any(|name| name.eq_ignore_ascii_case(&row.name))
+}
 
 /// Returns the node's certificates, or none if the admin port does not list them.
 pub(super) fn fetch(admin: &mut Session) -> Vec<Row> {
@@ -79,7 +129,7 @@ pub(super) const fn requires_mtls(error: &Error) -> bool {
 }
 
 /// Explains a failed HTTPS request to `origin`.
-pub(super) fn handshake_problem(subject: &Subject, origin: &Origin, error: &Error) -> Problem {
+fn handshake_problem(subject: &Subject, origin: &Origin, error: &Error) -> Problem {
     let at = if origin.addresses.is_empty() { "the proxy".into() } else { list(&origin.addresses) };
     let what = format!("HTTPS for {} fails at {at}: {error}", origin.name);
     let (Error::Connect(Fault::Tls(error)) | Error::Transport(Fault::Tls(error))) = error else {

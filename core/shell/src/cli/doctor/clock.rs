@@ -1,11 +1,26 @@
 //! The check of this machine's clock.
 
+use super::context::Context;
+use super::requests::{NEEDS_MTLS, get_directory, request_problem};
 use super::{Outcome, Problem};
-use pico_io::http_client::Response;
 use pico_io::sys::clock::Clock;
 
-/// Compares the clock with the `Date` header of a response from `peer`.
-pub(super) fn compare(peer: &str, response: &Response) -> Result<Outcome, Problem> {
+/// Compares this machine's clock with the `Date` header of the CA or of the server.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    let (peer, response) = match cx.subject.node() {
+        Some(node) if node.get("acme.domains").is_none() => {
+            return Ok(Outcome::Skipped("no ACME CA is configured to compare with".into()));
+        }
+        Some(_) => ("the CA", get_directory(cx)?),
+        None => {
+            let origin = cx.origins[0].clone();
+            let response = cx.requester.get(&origin, &[]);
+            if response.is_err() && cx.lacks_certificate {
+                return Ok(Outcome::Skipped(NEEDS_MTLS.into()));
+            }
+            ("the server", response.map_err(|error| request_problem(cx, &origin, &error))?)
+        }
+    };
     let date = response.head.fields.get("date");
     let date =
         date.and_then(|date| jiff::fmt::rfc2822::DateTimeParser::new().parse_timestamp(date).ok());

@@ -1,5 +1,6 @@
 //! The check of a node's cluster membership.
 
+use super::context::Context;
 use super::dns::Resolver;
 use super::{Outcome, Problem};
 use crate::cli::admin::Session;
@@ -8,12 +9,12 @@ use pico_io::config::Server;
 use std::io;
 use std::net::SocketAddr;
 
-/// Checks that no member has failed, and that the node is alone only if `seeds` name no other.
-pub(super) fn check(
-    admin: &mut Session,
-    seeds: &[(String, u16)],
-    resolver: &Resolver,
-) -> Result<Outcome, Problem> {
+/// Checks that no member has failed, and that the node is alone only if its seeds name no other.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    let Context { admin: Some(admin), subject, resolver, .. } = cx else {
+        return Ok(Outcome::Skipped("the profile has no admin access".into()));
+    };
+    let seeds = subject.node().map_or(&[][..], |node| &node.server.join);
     let nodes = members(admin).map_err(|why| Problem::new(why.to_string(), FIX_ADMIN))?;
     let alive: Vec<_> = nodes.iter().filter(|node| node.state == "alive").collect();
     let is_alive_at =

@@ -1,13 +1,117 @@
-//! The DNS queries of `pico doctor`.
+//! The check of the DNS records, and the DNS queries of `pico doctor`.
 
-use super::{Problem, caa};
+use super::context::Context;
+use super::origin::Origin;
+use super::probe::connect;
+use super::{Outcome, Problem, caa, list};
+use crate::cli::local_node::reachable;
 use pico_io::driver::names::resolve_blocking;
 use pico_io::driver::srv;
 use pico_io::sys::platform::Platform;
 use simple_dns::rdata::RData;
 use simple_dns::{Packet, PacketFlag, RCODE, TYPE};
+use std::fmt::Display;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+/// Checks that the server's names resolve, that the challenge zones are delegated, and that
+/// CAA records allow the CA.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    if let Some(skipped) = cx.behind_proxy() {
+        return Ok(skipped);
+    }
+    let (mut found, mut origins) = (Vec::new(), cx.origins.clone());
+    for origin in &mut origins {
+        origin.addresses = resolve(cx, &origin.host, &origin.name)?;
+        let text = format!("{} is {}", origin.name, list(&origin.addresses));
+        if origin.host.parse::<IpAddr>().is_err() && !found.contains(&text) {
+            found.push(text);
+        }
+    }
+    cx.origins = origins;
+    for origin in other_wildcards(cx)? {
+        found.push(format!("{} is {}", origin.name, list(&origin.addresses)));
+        cx.origins.insert(1, origin);
+    }
+    let node = cx.subject.node().filter(|node| node.get("acme.dns.bind-addr").is_some());
+    let wildcards = node.iter().flat_map(|node| node.acme_domains());
+    for domain in wildcards.filter_map(|name| name.strip_prefix("*.")) {
+        let zone = format!("_acme-challenge.{}", domain.trim_end_matches('.')).to_lowercase();
+        let server = node.and_then(|node| node.get("acme.dns.name-server")).unwrap_or(domain);
+        let (text, addresses) = delegation(cx, &zone, server.trim_end_matches('.'))?;
+        found.push(text);
+        cx.zones.push((zone, addresses));
+    }
+    found.extend(caa::check(cx, cx.acme_domains())?);
+    if found.is_empty() {
+        return Ok(Outcome::Skipped("the server has no host name".into()));
+    }
+    Ok(Outcome::Passed(found.join("; ")))
+}
+
+/// Resolves the wildcards in `acme.domains` other than that of the public URL. A wildcard that
+/// covers custom domains needs no record of its own.
+fn other_wildcards(cx: &Context) -> Result<Vec<Origin>, Problem> {
+    let is_needed = |domain: &&str| {
+        let is_below = |host: &String| host.split_once('.').is_some_and(|it| it.1 == *domain);
+        !is_below(&cx.public().name) && !cx.custom.hosts.iter().any(is_below)
+    };
+    let domains = cx.acme_domains().filter_map(|name| name.strip_prefix("*."));
+    domains.filter(is_needed).map(|it| cx.public().for_wildcard(it, &cx.resolver)).collect()
+}
+
+/// Describes the delegation of `zone`, and returns the addresses of its servers.
+fn delegation(cx: &Context, zone: &str, expected: &str) -> Result<(String, Vec<IpAddr>), Problem> {
+    let record = format!("the DNS record: {zone}. NS {expected}.");
+    let delegation = cx.resolver.delegation(zone);
+    // A stopped node does not answer for its zone. The check of the ports reports that.
+    if matches!(delegation, Ok(Delegation::Unanswered) | Err(_))
+        && cx.subject.node().is_some_and(|it| connect(reachable(it.server.admin)).is_err())
+    {
+        return Ok((format!("{zone} cannot be checked until the node runs"), Vec::new()));
+    }
+    let cause = || {
+        let addresses = cx.resolver.addresses(expected).ok()?;
+        addresses.iter().find_map(|ip| cx.obstacles().of_name_server(expected, *ip))
+    };
+    let unanswered = |why: &dyn Display| {
+        let fix = format!("open port 53 (UDP and TCP) in the firewall, and check {record}");
+        Problem::new(format!("the DNS server cannot resolve {zone} ({why})"), fix)
+            .caused_by(cause())
+    };
+    // The resolver has answered for other names, so a timeout is that of the delegation.
+    match delegation.map_err(|why| unanswered(&why))? {
+        Delegation::Servers(servers) => {
+            let addresses = servers.iter().map(|server| resolve(cx, server, server));
+            let addresses = addresses.collect::<Result<Vec<_>, _>>()?.concat();
+            Ok((format!("{zone} is delegated to {}", servers.join(", ")), addresses))
+        }
+        // A wildcard CNAME record also matches this name, but delegates nothing.
+        Delegation::Alias(target) if !target.starts_with("_acme-challenge.") => Err(Problem::new(
+            format!("{zone} is an alias for {target}"),
+            format!("create {record}"),
+        )),
+        Delegation::Alias(target) => {
+            Ok((format!("{zone} is an alias for {target}"), resolve(cx, expected, expected)?))
+        }
+        Delegation::Unanswered => Err(unanswered(&"SERVFAIL")),
+        Delegation::Missing => Err(Problem::new(
+            format!("{zone} is not delegated, so the CA cannot validate the wildcard"),
+            format!("create {record} If it exists, {PROPAGATION}"),
+        )),
+    }
+}
+
+/// Returns the addresses of `host`, whose DNS record is called `name`.
+fn resolve(cx: &Context, host: &str, name: &str) -> Result<Vec<IpAddr>, Problem> {
+    let addresses = cx.resolver.addresses(host).map_err(|why| resolver_failed(host, &why))?;
+    if addresses.is_empty() {
+        let fix = format!("create the DNS record: {name}. A <the server's public address>");
+        let fix = format!("{}. If it exists, {PROPAGATION}", cx.subject.for_operator(&fix));
+        return Err(Problem::new(format!("{name} does not resolve"), fix));
+    }
+    Ok(addresses)
+}
 
 /// Resolves names with the system's resolver, or with one DNS server.
 pub(super) struct Resolver {

@@ -1,13 +1,37 @@
 //! The check of custom domains: the exact hosts of the endpoint rules, and the managed domains.
 
+use super::context::Context;
 use super::dns::{Resolver, resolver_failed};
-use super::{Outcome, Problem, certificates, list};
+use super::web_server::WebServer;
+use super::{Outcome, Problem, caa, certificates, list};
 use crate::cli::admin::Session;
 use pico_core::internal::api::management::Domain;
 use pico_core::internal::certificates::Row;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
+
+/// Checks the DNS records and the certificates of the custom domains.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    if cx.behind_proxy().is_some() {
+        cx.custom.hosts.clear();
+    } else if let Some(admin) = &mut cx.admin {
+        cx.custom.add_managed(admin);
+    }
+    // Without a public URL, the server's public addresses are unknown.
+    let is_needed = cx.subject.profile.public_url.is_some() && !cx.custom.hosts.is_empty();
+    let origins = cx.origins.iter().filter(|_| is_needed);
+    let server: BTreeSet<_> =
+        origins.flat_map(|it| cx.resolver.addresses(&it.host).unwrap_or_default()).collect();
+    let outcome = cx.custom.check(&Vec::from_iter(server), &cx.resolver)?;
+    if cx.behind_proxy().is_none() {
+        caa::check(cx, cx.custom.certificates.iter().take(LOOKUPS_MAX).map(|it| &*it.name))?;
+    }
+    if let Some(front) = WebServer::of(&cx.subject) {
+        front.check_certificates(cx.custom.hosts.iter().take(LOOKUPS_MAX).cloned())?;
+    }
+    Ok(outcome)
+}
 
 /// The custom domains of a server.
 #[derive(Default)]
@@ -20,7 +44,7 @@ pub(super) struct Domains {
 
 impl Domains {
     /// Adds the managed domains, except for claims, if the admin port lists them.
-    pub(super) fn add_managed(&mut self, admin: &mut Session) {
+    fn add_managed(&mut self, admin: &mut Session) {
         let text = admin.get("/domains?limit=1000").unwrap_or_default();
         let page: Value = serde_json::from_str(&text).unwrap_or_default();
         let all: Vec<Domain> = serde_json::from_value(page["domains"].clone()).unwrap_or_default();
@@ -33,7 +57,7 @@ impl Domains {
 
     /// Checks that every host resolves to addresses in `server`, unless that is empty, and that no
     /// certificate is failing. Reports all broken domains, with the fix for the first.
-    pub(super) fn check(&self, server: &[IpAddr], resolver: &Resolver) -> Result<Outcome, Problem> {
+    fn check(&self, server: &[IpAddr], resolver: &Resolver) -> Result<Outcome, Problem> {
         let hosts = self.hosts.iter().take(LOOKUPS_MAX);
         let mut broken: Vec<_> = hosts
             .clone()
@@ -83,4 +107,4 @@ fn dns_problem(host: &str, server: &[IpAddr], resolver: &Resolver) -> Option<Pro
 }
 
 /// Maximum number of hosts that are resolved, one after the other.
-pub(super) const LOOKUPS_MAX: usize = 200;
+const LOOKUPS_MAX: usize = 200;

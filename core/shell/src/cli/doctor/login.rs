@@ -1,12 +1,11 @@
 //! The check of the provider for browser login.
 
-use super::subject::Subject;
+use super::context::Context;
 use super::{Outcome, Problem};
-use pico_io::http_client::Client;
 
 /// Reports the callback URL, and checks that the provider responds and accepts the client.
-pub(super) fn check(subject: &Subject, client: Client) -> Result<Outcome, Problem> {
-    let Some(node) = subject.node() else {
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    let Some(node) = cx.subject.node() else {
         return Ok(Outcome::Skipped("the configuration is on the server".into()));
     };
     let server = node.load().map_err(|why| Problem::new(why.0, "correct the configuration"))?;
@@ -14,7 +13,7 @@ pub(super) fn check(subject: &Subject, client: Client) -> Result<Outcome, Proble
         return Ok(Outcome::Skipped("login.issuer is not set".into()));
     };
     let register = format!("the callback URL to register is {callback}");
-    match provider.check(client, &callback) {
+    match provider.check((cx.new_client)(), &callback) {
         Ok(()) => Ok(Outcome::Passed(format!("{} responds; {register}", provider.issuer))),
         Err(why) => Err(Problem::new(why.to_string(), format!("{}; {register}", why.remedy()))),
     }

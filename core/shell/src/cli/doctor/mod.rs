@@ -3,22 +3,25 @@
 
 mod caa;
 mod certificates;
-mod checks;
 mod clock;
 mod cluster;
+mod config;
+mod context;
 mod dns;
 mod domains;
 mod login;
 mod obstacles;
 mod origin;
+mod ports;
 mod probe;
+mod requests;
 mod subject;
 mod tunnel;
 mod web_server;
 
 use super::{local_node, option, tls};
-use checks::Checks;
 use clap::{ArgMatches, Command};
+use context::Context;
 use dns::Resolver;
 use pico_io::config::Selection;
 use pico_io::log::{self, escape};
@@ -42,7 +45,7 @@ struct Problem {
     fix: String,
 }
 
-type Check = fn(&mut Checks) -> Result<Outcome, Problem>;
+type Check = fn(&mut Context) -> Result<Outcome, Problem>;
 
 impl Problem {
     fn new(what: impl Into<String>, fix: impl Into<String>) -> Self {
@@ -75,26 +78,26 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     log::write_stdout(&escape(&format!("Checking {}", subject.title())))?;
     let resolver = Resolver::new::<P>(matches.get_one(DNS_SERVER).copied());
     let is_behind = web_server::WebServer::of(&subject).is_some();
-    let mut checks = Checks::new::<P>(subject, resolver)?;
+    let mut cx = Context::new::<P>(subject, resolver)?;
     let all: &[(&str, Check)] = &[
-        ("Config", Checks::config),
-        ("DNS", Checks::dns),
-        (WEB_SERVER, Checks::web_server),
-        ("Ports", Checks::ports),
-        ("Certificate", Checks::certificate),
-        ("Clock", Checks::clock),
-        ("Cluster", Checks::cluster),
-        ("Tunnel", Checks::tunnel),
-        ("Login", Checks::login),
+        ("Config", config::check),
+        ("DNS", dns::check),
+        (WEB_SERVER, web_server::check),
+        ("Ports", ports::check),
+        ("Certificate", certificates::check),
+        ("Clock", clock::check),
+        ("Cluster", cluster::check),
+        ("Tunnel", tunnel::check),
+        ("Login", login::check),
         // Last, because a customer's domain must not hide a problem of the server.
-        ("Domains", Checks::domains),
+        ("Domains", domains::check),
     ];
     let all: Vec<_> = all.iter().filter(|(name, _)| is_behind || *name != WEB_SERVER).collect();
     let print = |mark: &str, name: &str, text: &str| {
         log::write_stdout(&format!("{mark:<7}  {name:<11}  {}", escape(text)))
     };
     for (index, (name, check)) in all.iter().enumerate() {
-        match check(&mut checks) {
+        match check(&mut cx) {
             Ok(Outcome::Passed(text)) => print("ok", name, &text)?,
             Ok(Outcome::Skipped(text)) => print("skipped", name, &text)?,
             Err(Problem { what, fix }) => {

@@ -1,7 +1,10 @@
-//! The temporary agent and service through which `pico doctor` sends a request.
+//! The check that sends a request through a temporary agent and service.
 
-use super::Problem;
+use super::context::Context;
+use super::requests::{NEEDS_MTLS, request_problem};
 use super::subject::Subject;
+use super::web_server::{self, WebServer};
+use super::{Outcome, Problem};
 use crate::cli::demo::{Service, serve};
 use crate::cli::endpoint_name;
 use crate::cli::token_hint::PresentedToken;
@@ -9,17 +12,76 @@ use pico_core::agent::HostHeader;
 use pico_core::note::{Note, Why};
 use pico_io::config::{self, Agent, Sources};
 use pico_io::driver::Notes;
+use pico_io::http_client::Response;
 use pico_io::log::outage::{describe_outage, refusal};
 use pico_io::parse::address::{format_host_port, split_tls};
 use pico_io::run::Failure;
 use pico_io::run::agent::Plan;
 use pico_io::sys::platform::Platform;
 use pico_io::sys::thread::spawn;
-use std::io;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, channel};
 use std::time::Duration;
+use std::{io, thread};
+
+/// Registers a temporary endpoint, and sends a request to it through the public URL.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    if cx.lacks_certificate {
+        return Ok(Outcome::Skipped(NEEDS_MTLS.into()));
+    }
+    let Some(endpoint) = cx.endpoint.clone() else {
+        return Ok(Outcome::Skipped("the token allows no temporary endpoint name".into()));
+    };
+    let has_rules =
+        cx.subject.node().is_some_and(|it| it.get("upstream.auth.rules-file").is_some());
+    if has_rules && cx.subject.profile.token.is_none() {
+        return Ok(Outcome::Skipped("agents need a token from an identity provider".into()));
+    }
+    let server = &cx.origins[0];
+    let address = server.addresses.first().filter(|_| !cx.resolver.is_system());
+    let tunnel = (cx.open_tunnel)(&cx.subject, &endpoint, address.copied(), &|| {
+        cx.obstacles().of_request(server)
+    })?;
+    let profile = &cx.subject.profile;
+    let bearer = profile.token.as_ref().map(|token| format!("Bearer {token}"));
+    let mut headers = Vec::new();
+    headers.extend(profile.public_url.is_none().then_some(("x-pico-endpoint", &*endpoint)));
+    let origin = cx.public().clone();
+    let mut response = cx.requester.get(&origin, &headers);
+    for _ in 0..RETRIES {
+        let status = response.as_ref().map_or(0, |response| response.head.status.as_u16());
+        match (status, &bearer) {
+            (401, Some(bearer)) if headers.iter().all(|(name, _)| *name != AUTHORIZATION) => {
+                headers.push((AUTHORIZATION, bearer));
+            }
+            // Another worker or node may not have learned of the tunnel yet.
+            (502 | 503, _) => thread::park_timeout(RETRY_DELAY),
+            _ => break,
+        }
+        response = cx.requester.get(&origin, &headers);
+    }
+    let Response { head, body } = response.map_err(|why| request_problem(cx, &origin, &why))?;
+    if !tunnel.has_sent(&body) {
+        let error = serde_json::from_slice::<pico_core::internal::api::Error>(&body);
+        let error = error.as_ref().map_or("the response is not from the tunnel", |it| &it.error);
+        let fix = "check that all addresses in DNS belong to one cluster, and that no \
+            endpoint rule or token requirement blocks the request";
+        let what = format!("{} returned {}: {error}", origin.url(), head.status.as_u16());
+        // The test service must not answer the probe.
+        drop(tunnel);
+        let cause = cx.obstacles().of_request(&origin);
+        return Err(Problem::new(what, cx.subject.for_operator(fix)).caused_by(cause));
+    }
+    if WebServer::of(&cx.subject).is_some() {
+        headers.extend(web_server::FORGED);
+        let response = cx.requester.get_path(&origin, "/forwarded", &headers);
+        if let Some(Response { body, .. }) = response.ok().filter(|it| it.head.status == 200) {
+            web_server::check_forwarding(&String::from_utf8_lossy(&body), origin.secure)?;
+        }
+    }
+    Ok(Outcome::Passed(format!("a request to {} passed through a tunnel", origin.url())))
+}
 
 /// An endpoint whose service responds with a random text. Dropping it closes the tunnel.
 pub(super) struct TestTunnel {
@@ -145,3 +207,6 @@ const FORWARD_UPGRADES: &str = "make the web server or load balancer forward the
 /// Maximum time to wait for the agent's next event. It exceeds the agent's own timeouts.
 const TIMEOUT: Duration = Duration::from_secs(30);
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(2);
+const AUTHORIZATION: &str = "x-pico-authorization";
+const RETRIES: usize = 10;
+const RETRY_DELAY: Duration = Duration::from_millis(200);

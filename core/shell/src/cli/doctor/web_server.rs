@@ -1,6 +1,7 @@
 //! The checks of a web server that forwards requests to the node on the same machine
 //! (`spec/web-server.md`).
 
+use super::context::Context;
 use super::origin::Origin;
 use super::probe::connect;
 use super::subject::Subject;
@@ -17,6 +18,21 @@ use rustls::ClientConnection;
 use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::time::Duration;
+
+/// Checks that the web server in front of the node forwards its names.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    cx.obstacles().check_running()?;
+    let Some(front) = WebServer::of(&cx.subject).filter(|_| cx.behind_proxy().is_none()) else {
+        return Ok(Outcome::Skipped("connections go through a proxy".into()));
+    };
+    front.check(&cx.origins, (cx.new_client)()).map_err(|problem| {
+        // nginx cannot serve a name before the node has its certificate.
+        let all = cx.admin.as_mut().map(certificates::fetch).unwrap_or_default();
+        let mut missing =
+            all.iter().filter(|row| certificates::is_own(cx, row) && row.not_after.is_none());
+        missing.find_map(|row| certificates::problem(row, &cx.resolver)).unwrap_or(problem)
+    })
+}
 
 /// The path from a web server to the node behind it.
 pub(super) struct WebServer {

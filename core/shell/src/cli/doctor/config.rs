@@ -1,0 +1,21 @@
+//! The check of a node's configuration.
+
+use super::context::Context;
+use super::{Outcome, Problem};
+use crate::cli::cert::quoted;
+
+/// Checks that the node would start with its configuration.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    let Some(node) = cx.subject.node() else {
+        return Ok(Outcome::Skipped("the configuration is on the server".into()));
+    };
+    let path = quoted(&node.path);
+    let server = node.load().map_err(|why| {
+        let fix = format!("correct the file until pico config check {path} succeeds");
+        Problem::new(why.0.replace('\n', "; "), fix)
+    })?;
+    cx.custom.hosts =
+        server.node.endpoints.rules().exact_hosts().map(|(host, _)| host.into()).collect();
+    cx.acme = server.acme;
+    Ok(Outcome::Passed(format!("{path} is valid")))
+}

@@ -1,0 +1,110 @@
+//! What the checks know about the server. Each check relies on the findings of those before it.
+
+use super::Outcome;
+use super::dns::Resolver;
+use super::domains::Domains;
+use super::obstacles::Obstacles;
+use super::origin::Origin;
+use super::requests::Requester;
+use super::subject::Subject;
+use super::tunnel::{Open, TestTunnel};
+use crate::cli::admin::Session;
+use crate::cli::endpoint_name;
+use pico_io::config::Acme;
+use pico_io::http_client::Client;
+use pico_io::run::Failure;
+use pico_io::sys::platform::Platform;
+use pico_io::transport::proxy::{ProxyChoice, ProxyUrl, variable};
+use std::net::IpAddr;
+
+/// The state that the checks share.
+pub(super) struct Context {
+    pub(super) subject: Subject,
+    pub(super) resolver: Resolver,
+    pub(super) admin: Option<Session>,
+    pub(super) requester: Requester,
+    /// The endpoint for the test request, or `None` if the token allows only fixed names.
+    pub(super) endpoint: Option<String>,
+    /// The server's URL for agents, followed by its other public URLs. The URL for
+    /// endpoints is the last.
+    pub(super) origins: Vec<Origin>,
+    /// Each delegated challenge zone, with the addresses of its servers if they are known.
+    pub(super) zones: Vec<(String, Vec<IpAddr>)>,
+    pub(super) custom: Domains,
+    pub(super) acme: Option<Acme>,
+    /// Whether a port requires a client certificate, and none was given.
+    pub(super) lacks_certificate: bool,
+    pub(super) new_client: fn() -> Client,
+    pub(super) open_tunnel: Open,
+}
+
+impl Context {
+    pub(super) fn new<P: Platform>(subject: Subject, resolver: Resolver) -> Result<Self, Failure> {
+        let profile = &subject.profile;
+        let endpoint = endpoint_name::temporary(profile.token.as_deref())?;
+        let mut origins = vec![Origin::parse(&profile.url)?];
+        origins.extend(profile.proxy_url.as_deref().map(Origin::parse).transpose()?);
+        if let Some(url) = &profile.public_url {
+            let mut wildcard = Origin::parse(url)?;
+            wildcard.host =
+                wildcard.host.replace('*', endpoint.as_deref().unwrap_or("pico-doctor"));
+            origins.push(wildcard);
+        }
+        let admin = subject.admin()?.map(Session::connect::<P>).transpose()?;
+        let mut client = Client::new::<P>();
+        client.redirects_max = 0;
+        client.use_proxy = resolver.is_system();
+        client.tls.clone_from(&subject.tls);
+        Ok(Self {
+            subject,
+            resolver,
+            admin,
+            requester: Requester::new(client),
+            endpoint,
+            origins,
+            zones: Vec::new(),
+            custom: Domains::default(),
+            acme: None,
+            lacks_certificate: false,
+            new_client: Client::new::<P>,
+            open_tunnel: TestTunnel::open::<P>,
+        })
+    }
+
+    pub(super) fn public(&self) -> &Origin {
+        &self.origins[self.origins.len() - 1]
+    }
+
+    pub(super) fn acme_domains(&self) -> impl Iterator<Item = &str> {
+        self.acme.iter().flat_map(|acme| &acme.domains).map(String::as_str)
+    }
+
+    pub(super) fn obstacles(&self) -> Obstacles<'_> {
+        let redirect = self.subject.node().and_then(|node| node.server.redirect);
+        Obstacles {
+            subject: &self.subject,
+            public: self.public(),
+            http_port: redirect.map(|bound| self.public_port(bound.port(), 80)),
+            dns_address: self.acme.as_ref().and_then(|acme| acme.dns_address),
+            new_client: self.new_client,
+        }
+    }
+
+    /// Skips a check that needs direct access to the internet, if HTTPS goes through a proxy.
+    pub(super) fn behind_proxy(&self) -> Option<Outcome> {
+        let Origin { host, port, secure, .. } = &self.origins[0];
+        match ProxyUrl::Unset.choose((host, *port), *secure, variable) {
+            ProxyChoice::By(proxy, _) if self.resolver.is_system() => {
+                Some(Outcome::Skipped(format!("connections go through the proxy {proxy}")))
+            }
+            ProxyChoice::By(..) | ProxyChoice::Direct | ProxyChoice::Unusable(..) => None,
+        }
+    }
+
+    /// Returns the port at which the internet reaches a listener on the port `bound`. If the HTTPS
+    /// port is mapped to another, as in a container, the others presumably are too.
+    pub(super) fn public_port(&self, bound: u16, standard: u16) -> u16 {
+        let https = self.subject.node().map(|node| node.server.proxy.port());
+        if self.origins.last().map(|origin| origin.port) == https { bound } else { standard }
+    }
+}

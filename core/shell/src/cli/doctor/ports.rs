@@ -1,0 +1,81 @@
+//! The check of the server's public ports.
+
+use super::context::Context;
+use super::origin::Origin;
+use super::probe::connect;
+use super::{Outcome, Problem, dns, list};
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::net::SocketAddr;
+
+/// Checks that every address of the server accepts connections on every public port.
+pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
+    cx.obstacles().check_running()?;
+    if let Some(skipped) = cx.behind_proxy() {
+        return Ok(skipped);
+    }
+    let mut targets: Vec<SocketAddr> = Vec::new();
+    for Origin { addresses, port, .. } in &cx.origins {
+        targets.extend(addresses.iter().map(|ip| SocketAddr::from((*ip, *port))));
+    }
+    let mut plain = BTreeMap::new();
+    if let Some(port) = cx.obstacles().http_port {
+        // The upstream port may have addresses of its own.
+        let proxies = cx.origins.iter().filter(|origin| origin.port == cx.public().port);
+        for Origin { addresses, host, .. } in proxies {
+            plain.extend(addresses.iter().map(|ip| (SocketAddr::new(*ip, port), host.clone())));
+        }
+    }
+    targets.extend(plain.keys());
+    let mut reached = BTreeSet::new();
+    for target in targets {
+        let Err(why) = reached.get(&target).map_or_else(|| connect(target), |_| Ok(())) else {
+            reached.insert(target);
+            continue;
+        };
+        // Many networks have no IPv6, which is not a problem of the server.
+        let is_unroutable = [io::ErrorKind::NetworkUnreachable, io::ErrorKind::AddrNotAvailable]
+            .contains(&why.kind());
+        if !(target.is_ipv6() && is_unroutable && reached.iter().any(SocketAddr::is_ipv4)) {
+            let what = format!("cannot connect to {target}: {why}");
+            let cause = cx.obstacles().of_connection(target);
+            return Err(Problem::new(what, firewall_fix(cx, target, "TCP")).caused_by(cause));
+        }
+    }
+    for origin in &mut cx.origins {
+        origin.addresses.retain(|ip| reached.contains(&(*ip, origin.port).into()));
+    }
+    let mut found = format!("connected to {}", list(&reached));
+    let obstacles = cx.obstacles();
+    for (target, host) in plain.iter().filter(|(target, _)| reached.contains(*target)) {
+        obstacles.check_http(host, *target)?;
+    }
+    let bound = obstacles.dns_address.map_or(dns::PORT, |address| address.port());
+    let port = cx.public_port(bound, dns::PORT);
+    for (zone, addresses) in &cx.zones {
+        let has_ipv6 = reached.iter().any(SocketAddr::is_ipv6);
+        let usable = addresses.iter().filter(|ip| ip.is_ipv4() || has_ipv6);
+        for server in usable.map(|ip| SocketAddr::from((*ip, port))) {
+            dns::check_authority(zone, server).map_err(|why| {
+                let what = format!("{server} does not answer for {zone} over {why}");
+                let host = cx.acme.as_ref().and_then(|acme| acme.name_server.as_deref());
+                let host = host.unwrap_or(zone.trim_start_matches("_acme-challenge."));
+                Problem::new(what, firewall_fix(cx, server, "UDP and TCP"))
+                    .caused_by(obstacles.of_name_server(host, server.ip()))
+            })?;
+        }
+    }
+    if !cx.zones.is_empty() {
+        found = format!("{found}; DNS challenges are answered on port {port}");
+    }
+    Ok(Outcome::Passed(found))
+}
+
+fn firewall_fix(cx: &Context, target: SocketAddr, protocols: &str) -> String {
+    cx.subject.for_operator(&format!(
+        "check that a node runs at {}, or correct the DNS record, and open port {} \
+         ({protocols}) in the firewall",
+        target.ip(),
+        target.port()
+    ))
+}
