@@ -1,5 +1,8 @@
 //! Client connections to TCP endpoints (`spec/tcp.md`).
 
+mod resumption;
+mod stage;
+
 use super::Client;
 use super::exchange::Exchange;
 use crate::access::auth::{Revocation, Token};
@@ -16,15 +19,13 @@ use crate::protocols::http1::put_response;
 use crate::protocols::http1::server::{self as http1, Request};
 use crate::protocols::resume;
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::resume::record::Readers;
 use crate::protocols::rpc::Word;
 use crate::protocols::tcp::postgres::{self, Negotiation};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::ws;
 use crate::proxy::call::{Call, Placement};
 use crate::routing::EndpointId;
-use crate::server::admit::Admission;
-use crate::server::admit::{TcpRequest, Way};
+use crate::server::admit::{Admission, Way};
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Role, Step};
 use alloc::boxed::Box;
@@ -33,8 +34,9 @@ use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::BytesMut;
-use core::time::Duration;
 use http::StatusCode;
+use resumption::Resumption;
+use stage::Stage;
 
 /// A client connection whose bytes are forwarded to a TCP endpoint, as a single call.
 #[derive(Debug)]
@@ -52,27 +54,6 @@ pub(in crate::server) struct TcpConnection {
     wall: Option<Wall>,
 }
 
-/// The result of negotiating resumption (`spec/resumption.md`).
-#[derive(Debug)]
-enum Resumption {
-    Off,
-    Requested,
-    Granted(Readers),
-}
-
-#[derive(Debug)]
-enum Stage {
-    /// The connection may be a load balancer's health check. It waits for data until this time.
-    Screening(Box<TcpRequest>, Instant),
-    /// The connection waits for [`Connection::start`].
-    New(Box<TcpRequest>),
-    /// The connection waits for the agent. Holds the response that accepts a WebSocket.
-    Connecting(Option<Box<ResponseHead>>),
-    /// The agent has connected to the service.
-    Established,
-    Closed,
-}
-
 impl TcpConnection {
     /// Creates the state for a newly accepted connection whose endpoint the driver has determined.
     pub(in crate::server) fn direct(
@@ -80,34 +61,12 @@ impl TcpConnection {
         endpoint: EndpointId,
         info: &ConnectionInfo,
     ) -> Self {
-        let (peer, now) = (client.peer.ip().to_canonical(), client.clock.now());
-        // PROXY protocol version 1 has no LOCAL command, so a check names the proxy as its source.
-        let may_be_check = info.server_name.is_none()
-            && info.proxy.is_none_or(|proxy| proxy.ip().to_canonical() == peer)
-            && client.admission.options.is_layer4_proxy(&client.settings, peer);
         let limits = Arc::clone(&client.settings.limits);
         let input = if info.is_postgres { postgres::SSL_REQUEST.into() } else { BytesMut::new() };
         let stream = Stream::new(input, Outbox::new(), limits);
-        let request = Box::new(TcpRequest::direct(endpoint));
-        let stage = if may_be_check {
-            Stage::Screening(request, now + SCREENING_TIMEOUT)
-        } else {
-            Stage::New(request)
-        };
-        let (exchange, postgres) =
-            (Exchange::default(), info.is_postgres.then(Negotiation::default));
-        let (resumption, must_move) = (Resumption::Off, false);
-        Self {
-            stream,
-            exchange,
-            client,
-            way: Way::Direct,
-            stage,
-            postgres,
-            resumption,
-            must_move,
-            wall: None,
-        }
+        let stage = Stage::direct(&client, endpoint, info);
+        let postgres = info.is_postgres.then(Negotiation::default);
+        Self { postgres, ..Self::new(client, Exchange::default(), stream, Way::Direct, stage) }
     }
 
     /// Takes over an HTTP/1 connection on which `request` asks for a TCP endpoint.
@@ -126,6 +85,17 @@ impl TcpConnection {
         let request = client.admission.tcp_request(request);
         let resumption = request.resumption.map_or(Resumption::Off, |_| Resumption::Requested);
         let (way, stage) = (request.way, Stage::New(Box::new(request)));
+        Self { resumption, ..Self::new(client, exchange, stream, way, stage) }
+    }
+
+    const fn new(
+        client: Client,
+        exchange: Exchange,
+        stream: Stream,
+        way: Way,
+        stage: Stage,
+    ) -> Self {
+        let resumption = Resumption::Off;
         Self {
             stream,
             exchange,
@@ -142,11 +112,6 @@ impl TcpConnection {
     /// Returns whether the client would take a FIN for the end of the service's data.
     pub(in crate::server) const fn is_raw(&self) -> bool {
         matches!((self.way, &self.stage), (Way::Direct, _) | (Way::Connect, Stage::Established))
-    }
-
-    /// Returns when a silent connection stops counting as a possible health check.
-    const fn screening_deadline(&self) -> Option<Instant> {
-        if let Stage::Screening(_, until) = self.stage { Some(until) } else { None }
     }
 
     /// Starts the admission and the call of a connection that has not started yet.
@@ -199,10 +164,7 @@ impl TcpConnection {
 
     /// Forwards the client's data. Pings and acknowledgments do not count as activity.
     fn receive_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
-        let records = match &mut self.resumption {
-            Resumption::Granted(readers) => Some((bytes.len(), readers.caller.scan(&bytes))),
-            Resumption::Off | Resumption::Requested => None,
-        };
+        let records = self.resumption.scan_caller(&bytes).map(|summary| (bytes.len(), summary));
         if records.is_none_or(|(_, summary)| summary.is_active) {
             self.client.active = now;
         }
@@ -270,10 +232,9 @@ impl TcpConnection {
 
     /// Forwards the service's data, except an answer that the client already has from the node.
     fn send_data(&mut self, now: Instant, bytes: BytesMut, end: bool) {
-        if let (Resumption::Granted(readers), Some(call)) =
-            (&mut self.resumption, self.exchange.call_mut())
+        if let Some(call) = self.exchange.call_mut()
+            && let Some(summary) = self.resumption.scan_callee(&bytes)
         {
-            let summary = readers.callee.scan(&bytes);
             call.count_callee_records(now, bytes.len(), summary);
             if summary.is_active {
                 self.client.active = now;
@@ -305,8 +266,7 @@ impl TcpConnection {
         }
         if let Some(mut accept) = accept {
             if let Some(grant) = grant {
-                grant.write(&mut accept.fields);
-                self.resumption = Resumption::Granted(Readers::default());
+                self.resumption.grant(grant, &mut accept.fields);
             }
             self.write_head(&accept, b"Connection: Upgrade\r\n");
             // A server does not mask its frames, so the seed is not used.
@@ -353,11 +313,7 @@ impl TcpConnection {
     /// Resets the connection at both ends.
     fn abort(&mut self, reason: Reason) {
         self.exchange.give_up(&mut self.client, reason);
-        let reason = match (&self.resumption, reason) {
-            (Resumption::Granted(_), Reason::IdleTimeout) => resume::IDLE,
-            _ => reason,
-        };
-        self.stream.abort(self.client.clock.now(), reason);
+        self.stream.abort(self.client.clock.now(), self.resumption.close_reason(reason));
     }
 
     fn postgres_deadline(&self) -> Option<Instant> {
@@ -395,7 +351,7 @@ impl Connection for TcpConnection {
 
     fn tick(&mut self, now: Instant) {
         let now = self.client.clock.advance(now);
-        if self.screening_deadline().is_some_and(|due| due <= now) {
+        if self.stage.screening_deadline().is_some_and(|due| due <= now) {
             self.begin(now);
         }
         if self.idle_deadline().is_some_and(|due| due <= now) {
@@ -413,7 +369,8 @@ impl Connection for TcpConnection {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own = self.screening_deadline().or(self.idle_deadline()).or(self.exchange.deadline());
+        let own =
+            self.stage.screening_deadline().or(self.idle_deadline()).or(self.exchange.deadline());
         own.into_iter().chain(self.postgres_deadline()).chain(self.stream.deadline()).min()
     }
 
@@ -509,8 +466,3 @@ impl Connection for TcpConnection {
         usize::from(self.exchange.is_open())
     }
 }
-
-/// How long a load balancer's connection may be silent before it is forwarded, because the service
-/// may speak first. A health check closes at once, and this leaves time for one retransmission of
-/// its FIN (at least 200 ms on Linux).
-const SCREENING_TIMEOUT: Duration = Duration::from_millis(250);
