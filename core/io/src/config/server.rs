@@ -29,14 +29,14 @@ use crate::log::{Level, Logs, Part};
 use crate::login::Provider;
 use crate::parse::cluster_keys::ring;
 use crate::state::RevocationsFile;
+use crate::sys::reload::Reloaded;
 use crate::transport::tls::TlsPort;
 use crate::transport::wire::preface::ProxyProtocol;
-use cluster_keys::ClusterKeys;
-use error_page::ErrorPageFile;
 use pico_core::Limits;
 use pico_core::gossip::{self, Pace, Ring};
 use pico_core::host::Port;
 use pico_core::internal::challenges::DNS_CONNECTIONS_MAX;
+use pico_core::internal::server::ErrorPage;
 use pico_core::internal::server::Options;
 use pico_core::quotas::Quota;
 use pico_core::server::Settings;
@@ -82,7 +82,7 @@ pub struct Server {
     keys: Vec<gossip::Key>,
     keys_file: Option<PathBuf>,
     /// The source of later keys, if `cluster.keys-file` is set.
-    pub(crate) cluster_keys: Option<Arc<ClusterKeys>>,
+    pub(crate) cluster_keys: Option<Arc<Reloaded<Ring>>>,
     tls: Tls,
     acme_keys: acme::Unchecked,
     /// The settings for automatic certificates, if they are enabled.
@@ -114,7 +114,7 @@ pub struct Server {
     pub(crate) endpoints: Option<Arc<EndpointsFile>>,
     /// The path of the template for error pages, until the file is loaded into `error_page`.
     error_page_file: Option<PathBuf>,
-    pub(crate) error_page: Option<Arc<ErrorPageFile>>,
+    pub(crate) error_page: Option<Arc<Reloaded<ErrorPage>>>,
     /// The ports that use TLS.
     pub(crate) tls_ports: Vec<Arc<TlsPort>>,
     /// Log levels and format.
@@ -196,7 +196,7 @@ impl Server {
         }
         let keys = mem::take(&mut self.keys);
         if let Some(file) = &self.keys_file {
-            self.cluster_keys = errors.take(ClusterKeys::open(keys, file)).map(Arc::new);
+            self.cluster_keys = errors.take(cluster_keys::open(keys, file)).map(Arc::new);
             self.ring = self.cluster_keys.as_ref().map(|keys| keys.get()).unwrap_or_default();
         } else {
             self.ring = errors.take(ring(keys)).unwrap_or_default();

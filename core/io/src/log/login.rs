@@ -41,14 +41,3 @@ pub(crate) fn email_unverified(subject: &str) {
         this user; for Entra ID, add the optional claim xms_edov";
     tracing::warn!(target: PROCESS, subject, hint, "email address not verified");
 }
-
-/// Logs that the client secrets were reloaded.
-pub(crate) fn secret_reloaded() {
-    tracing::info!(target: PROCESS, "reloaded login.client-secret-file");
-}
-
-/// Logs that the file of client secrets is invalid and the previous secrets remain in use.
-pub(crate) fn secret_unusable(why: &str) {
-    let hint = "the previous secrets remain in use; fix the file, which is reloaded automatically";
-    tracing::warn!(target: PROCESS, why, hint, "cannot reload login.client-secret-file");
-}

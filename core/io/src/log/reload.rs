@@ -3,27 +3,20 @@
 use super::event::PROCESS;
 use std::path::Path;
 
-/// Logs that the template for error pages was reloaded.
-pub(crate) fn error_page_reloaded() {
-    tracing::info!(target: PROCESS, "reloaded proxy.error-page");
+/// Logs that the file of a setting was reloaded, and the number of keys if it is a key file.
+pub(crate) fn file_reloaded(setting: &str, keys: Option<usize>) {
+    tracing::info!(target: PROCESS, keys, "reloaded {setting}");
 }
 
-/// Logs that the template for error pages is invalid and the previous one remains in use.
-pub(crate) fn error_page_unusable(why: &str) {
-    let hint = "the previous page remains in use; fix the file, which is reloaded automatically";
-    tracing::warn!(target: PROCESS, why, hint, "cannot reload proxy.error-page");
+/// Logs that a changed file is invalid. `kept` states what remains in effect instead.
+pub(crate) fn file_unusable(file: &str, kept: &str, why: &str) {
+    let hint = format!("{kept}; fix the file, which is reloaded automatically");
+    tracing::warn!(target: PROCESS, why, hint, "cannot reload {file}");
 }
 
 /// Logs that the agent's configuration file was reloaded, and how many listeners that affects.
 pub(crate) fn config_reloaded([added, changed, removed]: [usize; 3]) {
     tracing::info!(target: PROCESS, added, changed, removed, "reloaded the configuration file");
-}
-
-/// Logs that the agent's configuration file is invalid and the previous one remains in effect.
-pub(crate) fn config_unusable(why: &str) {
-    let hint = "the previous configuration remains in effect; fix the file, which is reloaded \
-        automatically";
-    tracing::warn!(target: PROCESS, why, hint, "cannot reload the configuration file");
 }
 
 /// Logs the keys whose new values the running agent cannot apply.
@@ -65,17 +58,6 @@ pub(crate) fn tokens_unusable(port: &str, why: &str) {
     let hint = "cannot reload the port's token keys or rules, so the previous ones remain in \
         effect; fix the files, which are reloaded automatically";
     tracing::warn!(target: PROCESS, port, why, hint, "{what}");
-}
-
-/// Logs that the cluster keys were reloaded, and their number.
-pub(crate) fn cluster_keys_reloaded(keys: usize) {
-    tracing::info!(target: PROCESS, keys, "reloaded cluster.keys-file");
-}
-
-/// Logs that the cluster keys file is invalid and the previous keys remain in use.
-pub(crate) fn cluster_keys_unusable(why: &str) {
-    let hint = "the previous keys remain in use; fix the file, which is reloaded automatically";
-    tracing::warn!(target: PROCESS, why, hint, "cannot reload cluster.keys-file");
 }
 
 /// Logs that the endpoints file was reloaded.

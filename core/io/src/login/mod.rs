@@ -7,14 +7,14 @@ mod metadata;
 mod oidc;
 mod pool;
 mod requests;
-mod secrets;
+pub(crate) mod secrets;
 mod service;
 
 pub(crate) use requests::{Error, secure_url};
-pub(crate) use secrets::SecretFile;
 pub(crate) use service::Service;
 
 use crate::http_client::Client;
+use crate::sys::reload::Reloaded;
 use crate::transport::tls::ClientTls;
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::BASE64;
@@ -31,7 +31,7 @@ pub struct Provider {
     pub issuer: String,
     pub(crate) protocol: Protocol,
     pub(crate) client_id: String,
-    pub(crate) secret_file: SecretFile,
+    pub(crate) secret_file: Reloaded<secrets::Secrets>,
     /// The scopes to request in addition to the protocol's own.
     pub(crate) scopes: Vec<String>,
     pub(crate) groups_claim: String,

@@ -65,7 +65,12 @@ impl Service {
 
     /// Applies changes of the secret file. Returns `true` if the file is invalid.
     pub(crate) fn reload_if_changed(&self) -> bool {
-        self.shared.provider.secret_file.reload_if_changed(|| self.shared.publish(None))
+        let (key, kept) = ("login.client-secret-file", "the previous secrets remain in use");
+        let apply = |_| {
+            self.shared.publish(None);
+            log::file_reloaded(key, None);
+        };
+        self.shared.provider.secret_file.poll(apply, |why| log::file_unusable(key, kept, why))
     }
 }
 

@@ -71,11 +71,15 @@ pub(super) fn watch(
             post.to_node(ToNode::Certificates(CertificateUpdate::Files(rows)));
         }
         if let Some(file) = &cluster_keys {
-            unusable += u64::from(file.reload_if_changed(|keys| {
+            let (key, kept) = ("cluster.keys-file", "the previous keys remain in use");
+            let apply = |keys: Ring| {
+                let count = keys.len();
                 wires.set_keys(&keys);
                 post.to_node(cluster_keys_digest(&keys));
                 post.to_node(ToNode::ClusterKeys(keys));
-            }));
+                log::file_reloaded(key, Some(count));
+            };
+            unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
         }
         if let Some(file) = &endpoints {
             unusable += file.reload_if_changed(|rules| {
@@ -90,9 +94,12 @@ pub(super) fn watch(
             });
         }
         if let Some(file) = &error_page {
-            unusable += u64::from(file.reload_if_changed(|page| {
+            let (key, kept) = ("proxy.error-page", "the previous page remains in use");
+            let apply = |page| {
                 post.to_node(ToNode::ErrorPage(page));
-            }));
+                log::file_reloaded(key, None);
+            };
+            unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
         }
         unusable += u64::from(login.as_ref().is_some_and(|login| login.reload_if_changed()));
         unusable += auth::reload_if_changed(&auth_ports, &post);

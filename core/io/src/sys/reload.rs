@@ -5,6 +5,7 @@
 
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::File;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{self, Read};
@@ -40,7 +41,7 @@ pub(crate) enum Change {
     Invalid(String),
 }
 
-impl<T: Clone> Reloaded<T> {
+impl<T: Clone + 'static> Reloaded<T> {
     /// Loads a value from `files` using `make`, or returns all errors found in the files.
     pub(crate) fn open(
         files: Vec<PathBuf>,
@@ -49,6 +50,16 @@ impl<T: Clone> Reloaded<T> {
         let state = State { loaded: hash(&files), unusable: None };
         let value = RwLock::new(make()?);
         Ok(Self { files, make: Box::new(make), value, state: Mutex::new(state) })
+    }
+
+    /// Loads a value from one file. Errors start with the file's path.
+    pub(crate) fn from_file(
+        file: PathBuf,
+        load: fn(&Path) -> Result<T, String>,
+    ) -> Result<Self, String> {
+        let files = vec![file.clone()];
+        let make = move || load(&file).map_err(|why| vec![format!("{}: {why}", file.display())]);
+        Self::open(files, make).map_err(|errors| errors.concat())
     }
 
     /// Wraps a value that is not backed by any file.
@@ -98,9 +109,27 @@ impl<T: Clone> Reloaded<T> {
         }
     }
 
+    /// Reloads the value if the files have changed, and passes it to `apply` or the error to
+    /// `report`. Returns whether the files are invalid.
+    pub(crate) fn poll(&self, apply: impl FnOnce(T), report: impl FnOnce(&str)) -> bool {
+        match self.reload_if_changed() {
+            Some(Change::Applied) => apply(self.get()),
+            Some(Change::Invalid(why)) => report(&why),
+            None => {}
+        }
+        self.is_unusable()
+    }
+
     /// Returns whether the files failed to load at the last poll.
     pub(crate) fn is_unusable(&self) -> bool {
         lock(&self.state).unusable.is_some()
+    }
+}
+
+/// Omits the value, which may be secret.
+impl<T> fmt::Debug for Reloaded<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_tuple("Reloaded").finish_non_exhaustive()
     }
 }
 

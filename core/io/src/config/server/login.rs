@@ -4,8 +4,9 @@ use super::Server;
 use crate::config::key::Key;
 use crate::config::value::{append, items, long_duration, optional};
 use crate::config::{ConfigErrors, tls};
-use crate::login::{Protocol, Provider, SecretFile, secure_url};
+use crate::login::{Protocol, Provider, secrets, secure_url};
 use crate::parse::suggest::keyword;
+use crate::sys::reload::Reloaded;
 use crate::transport::tls::{ClientTls, ReloadedConfig};
 use pico_core::internal::login;
 use pico_core::routing::PublicUrl;
@@ -165,7 +166,7 @@ impl Unchecked {
         };
         let protocol = self.protocol.unwrap_or_else(|| Protocol::of(issuer));
         let issuer = parse_issuer(issuer, protocol).map_err(|why| format!("login.issuer: {why}"));
-        let secret_file = SecretFile::open(secret_file.clone())
+        let secret_file = Reloaded::from_file(secret_file.clone(), secrets::load)
             .map_err(|why| format!("login.client-secret-file: {why}"));
         let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
         if tls.root_cas.is_some() {

@@ -56,7 +56,8 @@ impl WatchedFile {
         };
         let before = mem::replace(&mut self.state, State::Invalid(why.clone()));
         if !matches!(before, State::Invalid(logged) if logged == why) {
-            log::config_unusable(&why.replace('\n', "; "));
+            let kept = "the previous configuration remains in effect";
+            log::file_unusable("the configuration file", kept, &why.replace('\n', "; "));
         }
         SETTLE_TIME
     }
