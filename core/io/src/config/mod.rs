@@ -30,6 +30,7 @@ mod value;
 mod warning;
 
 pub use crate::log::{Format, Level, Levels, Logs, Part};
+pub use crate::sys::private::create as create_private;
 pub use agent::Agent;
 pub use agent::{AdminAddress, Folder, Gates, listener, read_token, tcp_listener};
 #[cfg(all(unix, feature = "cli"))]
@@ -37,9 +38,7 @@ pub use cluster::Cluster;
 #[cfg(feature = "cli")]
 pub use kind::Kind;
 pub use layers::{Setting, Sources};
-pub use profile::{
-    NAME_MAX as PROFILE_NAME_MAX, Profile, ProfileInUse, Profiles, Selection, create_private,
-};
+pub use profile::{NAME_MAX as PROFILE_NAME_MAX, Profile, ProfileInUse, Profiles, Selection};
 #[cfg(feature = "cli")]
 pub use reference::reference;
 pub use server::Acme;

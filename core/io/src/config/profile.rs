@@ -7,7 +7,7 @@ use super::layers::{Assignment, Layers};
 use crate::parse::{file_name, invite, secret};
 use crate::sys::private;
 use serde::{Deserialize, Serialize};
-use std::fs::{self, File};
+use std::fs;
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::{env, process};
@@ -325,24 +325,12 @@ fn check_name(name: &str) -> Result<(), String> {
     })
 }
 
-/// Creates a file that must not exist yet, and that only its owner can read.
-pub fn create_private(file: &Path) -> io::Result<File> {
-    private::create(file)
-}
-
 /// Replaces a file atomically with one that only its owner can read.
 fn write(file: &Path, text: &str) -> Result<(), String> {
     let temporary = file.with_file_name(format!(".new-{}", process::id()));
     remove(&temporary)?;
-    let written = create_private(&temporary).and_then(|mut new| {
-        new.write_all(text.as_bytes())?;
-        new.sync_all()?;
-        fs::rename(&temporary, file)
-    });
-    written.map_err(|why| {
-        let _ = fs::remove_file(&temporary);
-        format!("cannot write {}: {why}", file.display())
-    })
+    private::replace(file, &temporary, |new| new.write_all(text.as_bytes()))
+        .map_err(|why| format!("cannot write {}: {why}", file.display()))
 }
 
 fn remove(file: &Path) -> Result<(), String> {

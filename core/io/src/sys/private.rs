@@ -5,6 +5,26 @@
 
 pub use system::{copy_permissions, create, create_directory};
 
+use std::fs::{self, File};
+use std::io;
+use std::path::Path;
+
+/// Replaces `file` atomically with a private file that `fill` writes, and that is first named
+/// `temporary`. A failure keeps the old file.
+pub fn replace(
+    file: &Path,
+    temporary: &Path,
+    fill: impl FnOnce(&mut File) -> io::Result<()>,
+) -> io::Result<()> {
+    // A process that was killed may have left the temporary file behind.
+    let _ = fs::remove_file(temporary);
+    let written =
+        create(temporary).and_then(|mut new| fill(&mut new).and_then(|()| new.sync_all()));
+    written
+        .and_then(|()| fs::rename(temporary, file))
+        .inspect_err(|_| _ = fs::remove_file(temporary))
+}
+
 #[cfg(unix)]
 mod system {
     use std::fs::{self, DirBuilder, File};

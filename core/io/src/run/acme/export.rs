@@ -1,7 +1,7 @@
 //! Writes the automatic certificates to `acme.export-dir`, for a web server in front of the node.
 
-use crate::config::create_private;
 use crate::log;
+use crate::sys::private;
 use data_encoding::BASE64;
 use std::collections::BTreeMap;
 use std::fs;
@@ -57,9 +57,5 @@ fn write(directory: &Path, name: &str, text: &str) -> io::Result<()> {
     #[cfg(unix)]
     std::os::unix::fs::DirBuilderExt::mode(&mut builder, 0o700);
     builder.recursive(true).create(directory)?;
-    let _ = fs::remove_file(&new);
-    let mut output = create_private(&new)?;
-    output.write_all(text.as_bytes())?;
-    output.sync_all()?;
-    fs::rename(&new, file)
+    private::replace(&file, &new, |new| new.write_all(text.as_bytes()))
 }

@@ -1,8 +1,8 @@
 //! The changes that install or remove a service. `--dry-run` prints them instead.
 
 use crate::cli::cert::quoted;
-use pico_io::config::create_private;
 use pico_io::log;
+use pico_io::sys::private;
 use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, Write as _};
@@ -138,14 +138,8 @@ fn command_line(words: &[impl AsRef<str>]) -> String {
 fn replace(file: &Path, text: &str, prepare: impl Fn(&File) -> io::Result<()>) -> io::Result<()> {
     file.parent().map_or(Ok(()), |parent| create_directories(parent, 0o755))?;
     let temporary = file.with_file_name(format!(".pico-{}", std::process::id()));
-    let _ = fs::remove_file(&temporary);
-    let written = create_private(&temporary).and_then(|mut new| {
-        new.write_all(text.as_bytes())?;
-        prepare(&new)?;
-        new.sync_all()
-    });
-    written.and_then(|()| fs::rename(&temporary, file)).inspect_err(|_| {
-        let _ = fs::remove_file(&temporary);
+    private::replace(file, &temporary, |new| {
+        new.write_all(text.as_bytes()).and_then(|()| prepare(new))
     })
 }
 
