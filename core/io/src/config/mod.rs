@@ -27,8 +27,8 @@ mod server;
 mod tls;
 pub(crate) mod users;
 mod value;
-mod warning;
 
+pub use crate::log::warning::Warning;
 pub use crate::log::{Format, Level, Levels, Logs, Part};
 pub use crate::sys::private::create as create_private;
 pub use agent::Agent;
@@ -46,7 +46,6 @@ pub use server::Server;
 #[cfg(feature = "cli")]
 pub use server::discovery::{FILE_NAME, SYSTEM_DIRECTORY, has_server_file, server_sources};
 pub use value::{count, long_duration, networks, positive, size};
-pub use warning::Warning;
 pub use {
     agent::tcp_endpoint,
     forward::{Forward, KEYS as FORWARD_KEYS, local_addresses},

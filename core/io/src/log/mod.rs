@@ -23,6 +23,7 @@ mod process;
 mod reload;
 pub mod tls;
 pub mod units;
+pub(crate) mod warning;
 pub(crate) mod webhook;
 
 pub use access::AccessFile;

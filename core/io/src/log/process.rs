@@ -95,29 +95,6 @@ pub(crate) fn suspicious_setting(what: &str) {
     tracing::warn!(target: PROCESS, "{what}");
 }
 
-/// Logs that certificate verification is disabled for a service.
-pub(crate) fn verification_disabled(service: &str) {
-    let what = "tls.insecure-skip-verify: whoever answers in this service's place is believed";
-    let hint = "the service's certificate is not verified, so an attacker could impersonate the \
-        service; use tls.root-cas instead";
-    tracing::warn!(target: PROCESS, service, hint, "{what}");
-}
-
-/// Logs that a TLS port also accepts plain HTTP.
-pub(crate) fn accepts_plain(port: &str) {
-    tracing::warn!(target: PROCESS, port, "tls.accept-plain: plain HTTP is served here too");
-}
-
-/// Logs that token authentication can be bypassed through the gossip port because the cluster has
-/// no keys.
-pub(crate) fn tokens_without_keys() {
-    let what = "tokens are asked for, but without cluster.keys whoever reaches the gossip port sends \
-                requests to any endpoint, and needs none";
-    let hint = "anyone who can reach the gossip port can bypass token authentication; set \
-        cluster.keys on all nodes";
-    tracing::warn!(target: PROCESS, hint, "{what}");
-}
-
 /// Logs the HTTP proxy that the agent connects through, and the setting or variable that named it.
 pub fn using_proxy(proxy: &str, from: &str) {
     tracing::info!(target: PROCESS, proxy, from, "reaches its server by a proxy");
@@ -131,15 +108,6 @@ pub fn using_profile(profile: &str, url: &str) {
 /// Logs that a node has found a configuration file that its command line does not name.
 pub fn using_config(file: &str) {
     tracing::info!(target: PROCESS, file, "using the configuration file in the working directory");
-}
-
-/// Logs that an environment variable contains an unusable proxy URL.
-pub(crate) fn proxy_unusable(variable: &str, why: &str) {
-    let what = "this variable names no usable proxy: the agent connects without one \
-                (connect.proxy-url says otherwise, or off)";
-    let hint = "ignoring the invalid proxy setting and connecting directly; fix the environment \
-        variable, or set connect.proxy-url to a proxy URL or to off";
-    tracing::warn!(target: PROCESS, variable, why, hint, "{what}");
 }
 
 /// Logs that the agent was paused or resumed.
