@@ -9,7 +9,7 @@ use crate::driver::mail::Post;
 use crate::log;
 use crate::login::Service;
 use crate::sys::clock::Clock;
-use crate::sys::reload::{Change, POLL_INTERVAL};
+use crate::sys::reload::POLL_INTERVAL;
 use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
 use crate::transport::wire::Wires;
 use pico_core::gossip::{Key, Ring};
@@ -57,13 +57,8 @@ pub(super) fn watch(
     let poll = move || {
         let before = replace(&mut unusable, 0);
         for (port, monitor) in ports.iter().zip(&mut monitors) {
-            match port.reload() {
-                Some(Change::Applied) => log::certificates_reloaded(port.name()),
-                Some(Change::Invalid(why)) => log::certificates_unusable(port.name(), &why),
-                None => {}
-            }
+            unusable += u64::from(port.reload());
             monitor.check(port, &post);
-            unusable += u64::from(port.is_unusable());
         }
         invites.reload();
         let rows = Arc::new(file_rows(&ports));

@@ -6,7 +6,7 @@ use super::verifier::{self, Verifier};
 use super::{SuppliedTls, pair, provider};
 use crate::log;
 use crate::sys::clock::Clock;
-use crate::sys::reload::{Change, POLL_INTERVAL, Reloaded, read};
+use crate::sys::reload::{POLL_INTERVAL, Reloaded, read};
 use crate::transport::wire::Tls;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
@@ -152,11 +152,8 @@ impl ReloadedConfig {
             >= POLL_INTERVAL.as_millis()
         {
             self.last_checked.store(now, Ordering::Relaxed);
-            match self.config.reload_if_changed() {
-                Some(Change::Applied) => log::certificates_reloaded("agent"),
-                Some(Change::Invalid(why)) => log::certificates_unusable("agent", &why),
-                None => {}
-            }
+            let report = |why: &str| log::certificates_unusable("agent", why);
+            self.config.poll(|_| log::certificates_reloaded("agent"), report);
         }
         self.config.get()
     }

@@ -26,7 +26,8 @@ pub(crate) use pair::Summary;
 pub(crate) use rejection::Rejection;
 pub use supplied::SuppliedTls;
 
-use crate::sys::reload::{Change, Reloaded};
+use crate::log;
+use crate::sys::reload::Reloaded;
 use files::Loaded;
 use pico_core::host::Port;
 use rustls::ServerConfig;
@@ -114,14 +115,10 @@ impl TlsPort {
         Arc::clone(&self.loaded.get().config)
     }
 
-    /// Reloads the files if they have changed and are valid.
-    pub(crate) fn reload(&self) -> Option<Change> {
-        self.loaded.reload_if_changed()
-    }
-
-    /// Returns whether the files were invalid at the last reload.
-    pub(crate) fn is_unusable(&self) -> bool {
-        self.loaded.is_unusable()
+    /// Reloads the files if they have changed and are valid. Returns whether they are invalid.
+    pub(crate) fn reload(&self) -> bool {
+        let report = |why: &str| log::certificates_unusable(self.name(), why);
+        self.loaded.poll(|_| log::certificates_reloaded(self.name()), report)
     }
 
     /// Returns each certificate file and its summary.
