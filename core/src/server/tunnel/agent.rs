@@ -13,7 +13,6 @@ use crate::access::auth::{Revocation, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::{Boot, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
-use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
@@ -37,7 +36,6 @@ use alloc::string::ToString as _;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The server side of an agent's connection.
 #[derive(Debug)]
@@ -349,6 +347,8 @@ impl AgentConnection {
 }
 
 impl Connection for AgentConnection {
+    delegate_to_stage!();
+
     fn event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
         if matches!((&self.stage, &event), (Stage::Opening(_), Event::Lost(_))) {
@@ -410,22 +410,6 @@ impl Connection for AgentConnection {
             .min()
     }
 
-    fn outbox(&self) -> Option<&Outbox> {
-        self.stage.outbox()
-    }
-
-    fn room(&self) -> usize {
-        self.stage.room()
-    }
-
-    fn min_rtt(&self) -> Option<Duration> {
-        self.stage.min_rtt()
-    }
-
-    fn is_contended(&self) -> bool {
-        self.stage.is_contended()
-    }
-
     fn role(&self) -> Role {
         Role::Agent
     }
@@ -458,10 +442,6 @@ impl Connection for AgentConnection {
             (Step::Leave, _) => {}
         }
         self.open(now);
-    }
-
-    fn is_closed(&self) -> bool {
-        self.stage.is_closed()
     }
 
     fn decided(&mut self, now: Instant, decision: &Decision) {

@@ -5,7 +5,6 @@ use super::handshake::{self, ServerHandshake};
 use super::held_resets::{HeldResets, Sender};
 use crate::basics::id::{Boot, ConnId, StreamId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
-use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::stream_map::StreamMap;
@@ -32,7 +31,6 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::SocketAddr;
-use core::time::Duration;
 
 /// A connection from another node, which becomes a link or carries a single query.
 #[derive(Debug)]
@@ -360,6 +358,8 @@ impl InboundLink {
 }
 
 impl Connection for InboundLink {
+    delegate_to_stage!();
+
     fn event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
         if matches!((&self.stage, &event), (Stage::Opening(_), Event::Lost(_))) {
@@ -386,22 +386,6 @@ impl Connection for InboundLink {
     fn deadline(&self) -> Option<Instant> {
         let own = self.stage.deadline();
         self.resets.deadline().map_or(own, |due| Some(own.map_or(due, |own| own.min(due))))
-    }
-
-    fn outbox(&self) -> Option<&Outbox> {
-        self.stage.outbox()
-    }
-
-    fn room(&self) -> usize {
-        self.stage.room()
-    }
-
-    fn min_rtt(&self) -> Option<Duration> {
-        self.stage.min_rtt()
-    }
-
-    fn is_contended(&self) -> bool {
-        self.stage.is_contended()
     }
 
     fn admission(&mut self) -> Option<&mut Admission> {
@@ -435,10 +419,6 @@ impl Connection for InboundLink {
             (Step::Announce | Step::Leave, _) => {}
         }
         self.open(now);
-    }
-
-    fn is_closed(&self) -> bool {
-        self.stage.is_closed()
     }
 
     fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {

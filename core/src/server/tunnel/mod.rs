@@ -1,5 +1,30 @@
 //! The node's side of tunnels: agent connections, and links to and from other nodes.
 
+/// Implements the methods of `Connection` that depend only on the field `stage`.
+macro_rules! delegate_to_stage {
+    () => {
+        fn outbox(&self) -> Option<&crate::Outbox> {
+            self.stage.outbox()
+        }
+
+        fn room(&self) -> usize {
+            self.stage.room()
+        }
+
+        fn min_rtt(&self) -> Option<core::time::Duration> {
+            self.stage.min_rtt()
+        }
+
+        fn is_contended(&self) -> bool {
+            self.stage.is_contended()
+        }
+
+        fn is_closed(&self) -> bool {
+            self.stage.is_closed()
+        }
+    };
+}
+
 pub(super) mod agent;
 mod handshake;
 mod held_resets;

@@ -5,7 +5,6 @@ use super::LINK_PATH;
 use super::streams::{Streams, decline};
 use crate::basics::id::Boot;
 use crate::basics::machine::{Machine as _, next_action};
-use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
@@ -26,7 +25,6 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use core::net::SocketAddr;
-use core::time::Duration;
 
 /// A link from this worker to another node.
 #[derive(Debug)]
@@ -348,6 +346,8 @@ impl OutboundLink {
 }
 
 impl Connection for OutboundLink {
+    delegate_to_stage!();
+
     fn event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
         if let Event::Lost(fault) = event {
@@ -391,22 +391,6 @@ impl Connection for OutboundLink {
         self.due.into_iter().chain(self.stage.deadline()).min()
     }
 
-    fn outbox(&self) -> Option<&Outbox> {
-        self.stage.outbox()
-    }
-
-    fn room(&self) -> usize {
-        self.stage.room()
-    }
-
-    fn min_rtt(&self) -> Option<Duration> {
-        self.stage.min_rtt()
-    }
-
-    fn is_contended(&self) -> bool {
-        self.stage.is_contended()
-    }
-
     fn role(&self) -> Role {
         Role::OutboundLink
     }
@@ -415,10 +399,6 @@ impl Connection for OutboundLink {
         if step == Step::Close {
             self.close(now, Reason::Draining);
         }
-    }
-
-    fn is_closed(&self) -> bool {
-        self.stage.is_closed()
     }
 }
 
