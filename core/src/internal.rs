@@ -165,6 +165,7 @@ pub mod server {
     pub use crate::proxy::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::proxy::traffic::Counts as TrafficCounts;
     pub use crate::server::assembly::{Assembly, Stored};
+    pub use crate::server::directory_entry::DirectoryEntry;
     pub use crate::server::message::{Message, ToDriver, ToNode, ToVerifier, ToWorker};
     pub use crate::server::node::Node;
     pub use crate::server::options::Options;

@@ -6,7 +6,7 @@ use alloc::vec::Vec;
 
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub(crate) enum Protection {
+pub enum Protection {
     /// The agent requires no credentials, and yields to any agent that does.
     Yield,
     /// The agent states nothing, as older agents do.

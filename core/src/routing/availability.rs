@@ -3,10 +3,9 @@
 //! A node learns this from its own tunnels, and from entries in the other nodes' gossip directories
 //! (`spec/routing.md`).
 
-use super::endpoint::EndpointId;
+use super::endpoint::{EndpointId, ShortKey};
 use super::routes::{Place, Routes, Upstream, shard_of};
 use crate::basics::sorted_map::SortedMap;
-use alloc::format;
 use alloc::sync::Arc;
 
 /// The state that an agent reports for a tunnel.
@@ -36,34 +35,12 @@ impl AgentState {
 /// The number of available tunnels behind each target that has unavailable ones.
 ///
 /// The table is sharded, so that a change copies only a small part of it.
-pub(super) type Availability = SortedMap<usize, Arc<SortedMap<AvailabilityKey, Targets>>>;
+pub(super) type Availability = SortedMap<usize, Arc<SortedMap<ShortKey, Targets>>>;
 type Targets = SortedMap<Place, u32>;
-
-/// Identifies an endpoint in a directory entry about availability. This is the endpoint ID, or its
-/// digest if the ID leaves no room for the entry's prefix.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct AvailabilityKey(EndpointId);
-
-impl AvailabilityKey {
-    /// Returns the key for `endpoint`.
-    pub(crate) fn of(endpoint: &EndpointId) -> Self {
-        Self(endpoint.shortened_for(PREFIX))
-    }
-
-    /// Parses the name of a directory entry. Returns `None` for other kinds of entries.
-    pub(crate) fn read(entry: &EndpointId) -> Option<Self> {
-        entry.as_str().strip_prefix(PREFIX)?.parse().ok().map(Self)
-    }
-
-    /// Returns the name of the directory entry.
-    pub(crate) fn entry(&self) -> EndpointId {
-        format!("{PREFIX}{}", self.0).parse().expect("a key leaves room for the prefix")
-    }
-}
 
 impl Routes {
     /// Records how many of the tunnels behind `place` are available. `None` means all of them.
-    pub(crate) fn set_available(&mut self, key: AvailabilityKey, place: Place, count: Option<u32>) {
+    pub(crate) fn set_available(&mut self, key: ShortKey, place: Place, count: Option<u32>) {
         let (number, _) = shard_of(&key.0);
         let shard = Arc::make_mut(self.availability.entry(number).or_default());
         let mut targets = shard.remove(&key).unwrap_or_default();
@@ -83,7 +60,7 @@ impl Routes {
         if self.availability.is_empty() {
             return Available(None);
         }
-        let key = AvailabilityKey::of(endpoint);
+        let key = ShortKey::of(endpoint);
         Available(self.availability.get(&shard_of(&key.0).0).and_then(|shard| shard.get(&key)))
     }
 }
@@ -110,23 +87,18 @@ impl Available<'_> {
     }
 }
 
-/// The start of the name of a directory entry about availability.
-const PREFIX: &str = "~up.";
-
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::basics::id::Boot;
 
     #[test]
-    fn endpoint_ids_of_any_length_have_distinct_entries() {
+    fn endpoint_ids_of_any_length_have_their_own_availability() {
         let place = Place::Node(Boot(1));
         for length in [1, 123, 124, 125, 128] {
             let [this, other]: [EndpointId; 2] =
                 ["a", "b"].map(|last| ("x".repeat(length - 1) + last).parse().unwrap());
-            let entry = AvailabilityKey::of(&this).entry();
-            assert!(!entry.is_public());
-            let (key, mut routes) = (AvailabilityKey::read(&entry).unwrap(), Routes::new());
+            let (key, mut routes) = (ShortKey::of(&this), Routes::new());
             routes.set_available(key.clone(), place, Some(0));
             assert!(!routes.availability(&this).includes(place));
             assert!(routes.availability(&other).includes(place));

@@ -64,15 +64,6 @@ impl EndpointId {
         self.0.strip_prefix(TCP_PREFIX)
     }
 
-    /// Returns this ID, or `~` and its digest if the ID is too long to follow `prefix` in the name
-    /// of a directory entry.
-    pub(crate) fn shortened_for(&self, prefix: &str) -> Self {
-        if prefix.len() + self.0.len() <= BYTES_MAX {
-            return self.clone();
-        }
-        Self(["~", &HEXLOWER.encode(&Blake2s256::digest(self.as_str()))].concat().into())
-    }
-
     /// Converts between the ID of an HTTP endpoint and the routing key of its TCP namesake.
     pub(crate) fn other_protocol(&self) -> Option<Self> {
         self.tcp_name().map_or_else(|| self.tcp_key(), |name| name.parse().ok())
@@ -81,6 +72,28 @@ impl EndpointId {
     /// Returns the ID that tokens and quotas use for this routing key.
     pub(crate) fn without_protocol(&self) -> Self {
         self.tcp_name().map_or_else(|| self.clone(), |name| Self(name.into()))
+    }
+}
+
+/// Identifies an endpoint after the prefix of a directory entry's name. This is the routing key,
+/// or `~` and its digest if the key leaves no room for a prefix of four bytes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ShortKey(pub(crate) EndpointId);
+
+impl ShortKey {
+    pub(crate) fn of(key: &EndpointId) -> Self {
+        if key.0.len() + 4 <= BYTES_MAX {
+            return Self(key.clone());
+        }
+        Self(EndpointId(["~", &HEXLOWER.encode(&Blake2s256::digest(&*key.0))].concat().into()))
+    }
+
+    pub(crate) fn after_prefix(prefix: &str, name: &EndpointId) -> Option<Self> {
+        name.0.strip_prefix(prefix)?.parse().ok().map(Self)
+    }
+
+    pub(crate) fn with_prefix(&self, prefix: &str) -> EndpointId {
+        [prefix, self.0.as_str()].concat().parse().expect("a short key leaves room for a prefix")
     }
 }
 

@@ -14,18 +14,18 @@ mod routes;
 mod shortcuts;
 mod tenant_filter;
 
-pub(crate) use availability::{AgentState, AvailabilityKey};
+pub(crate) use availability::AgentState;
 pub(crate) use choose::{BUSY, choose_sticky};
 #[doc(hidden)]
 pub use choose::{Failure, Loads, Tried, choose};
 pub(crate) use early_ends::EarlyEnds;
 pub use endpoint::{EndpointId, HEADER};
+pub(crate) use endpoint::{
+    ShortKey, endpoint_by_authority, endpoint_by_header, endpoint_by_host, endpoint_by_name,
+    host_name, host_of,
+};
 #[doc(hidden)]
 pub use endpoint::{endpoint_among, endpoint_of};
-pub(crate) use endpoint::{
-    endpoint_by_authority, endpoint_by_header, endpoint_by_host, endpoint_by_name, host_name,
-    host_of,
-};
 pub use hosts::{HostError, Hosts};
 pub(crate) use outliers::{Ejection, Outliers, Purpose, Rank, Verdict};
 #[doc(hidden)]

@@ -23,6 +23,7 @@ mod client;
 pub(crate) mod cluster_query;
 mod connection;
 mod counts;
+pub(crate) mod directory_entry;
 pub(crate) mod domains;
 pub(crate) mod login;
 pub(crate) mod management;

@@ -1,6 +1,8 @@
 //! Fuzzes the codec of replicated records.
 
-use pico_core::internal::records::{Page, Push, Record, Request, Summary};
+use pico_core::gossip::{Input, directory::Op};
+use pico_core::internal::records::{Page, Push, Record, Request};
+use pico_core::internal::server::DirectoryEntry;
 use pico_core::routing::EndpointId;
 
 /// Checks that each message has only one encoding, on which the digest of the records depends.
@@ -21,7 +23,11 @@ pub(super) fn packets(data: &[u8]) {
         }
         assert_eq!(encoded, data);
     }
-    if let Some(summary) = EndpointId::parse(data).ok().as_ref().and_then(Summary::read) {
-        assert_eq!(Summary::read(&summary.entry()), Some(summary));
+    let decode = |endpoint, weight| DirectoryEntry::decode(Op { endpoint, weight });
+    if let Some(entry) = EndpointId::parse(data).ok().and_then(|name| decode(name, 1)) {
+        let Input::Serve { endpoint, upstreams: 1 } = entry.clone().encode() else {
+            panic!("{entry:?} has changed its weight");
+        };
+        assert_eq!(decode(endpoint, 1), Some(entry));
     }
 }

@@ -307,8 +307,8 @@ fn the_test_vectors_match_the_codec() {
         assert_eq!(Record::decode_all(&unhex(&row[5])), Ok(vec![record.clone()]));
         let mut net = Net::new(1, |options| options.share_secrets = true);
         net.nodes[0].handle(net.now, Input::Restore(vec![record]));
-        let entry = net.nodes[0].summary().entry();
-        assert_eq!(entry.as_str(), format!("~records.0000000000000001.{}", row[6]));
+        let summary = net.nodes[0].summary();
+        assert_eq!((summary.sequence, &format!("{:016x}", summary.digest)), (1, &row[6]));
     }
     for row in messages {
         let bytes = unhex(&row[1]);

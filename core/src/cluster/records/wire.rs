@@ -4,8 +4,6 @@ use super::record::Record;
 use crate::basics::id::Boot;
 use crate::basics::varint::{self, Cursor};
 use crate::cluster::gossip::Malformed;
-use crate::routing::EndpointId;
-use alloc::format;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
@@ -16,23 +14,6 @@ pub struct Summary {
     pub sequence: u64,
     /// A hash of the node's replicated records, independent of their order.
     pub digest: u64,
-}
-
-impl Summary {
-    /// Encodes the summary as a gossip directory entry.
-    pub fn entry(self) -> EndpointId {
-        let text = format!("{PREFIX}{:016x}.{:016x}", self.sequence, self.digest);
-        EndpointId::parse(text.as_bytes()).expect("an entry is a valid endpoint ID")
-    }
-
-    /// Decodes a gossip directory entry. Returns `None` if the entry is not a summary.
-    pub fn read(entry: &EndpointId) -> Option<Self> {
-        let (sequence, digest) = entry.as_str().strip_prefix(PREFIX)?.split_once('.')?;
-        let hex =
-            |digits: &str| u64::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 16);
-        let sequence = hex(sequence).filter(|sequence| *sequence < varint::END)?;
-        Some(Self { sequence, digest: hex(digest)? })
-    }
 }
 
 /// A request for the records that a node has changed after a sequence number.
@@ -143,5 +124,3 @@ const TAG: u8 = 3;
 const PUSH_TAG: u8 = 4;
 /// The optional last byte of a request.
 const SKIPS_HISTORY: u8 = 0xff;
-/// The prefix that marks a gossip directory entry as a summary.
-const PREFIX: &str = "~records.";

@@ -1,13 +1,12 @@
 //! The control plane's part of the management API: runs requests, and confirms their changes.
 
-use super::peers::{Peers, Support};
+use super::peers::Peers;
 use super::{Command, Error, Output, Transaction, audit};
 use crate::basics::id::{Boot, WorkerId};
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
-use crate::cluster::gossip;
 use crate::cluster::management::token::InviteWriter;
 use crate::cluster::management::{Index, Registry};
 use crate::cluster::records::{self, Push, Record};
@@ -16,6 +15,7 @@ use crate::interface::host::Port;
 use crate::routing::{self, PeerHealth};
 use crate::server::admin::{Caller, Request, RequestId, Response};
 use crate::server::assembly::Assembly;
+use crate::server::directory_entry::Support;
 use crate::server::domains::{Answer, Checker, Lookup};
 use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
@@ -79,7 +79,7 @@ pub(in crate::server) enum Action {
         body: Bytes,
         due: Instant,
     },
-    Gossip(gossip::Input),
+    Advertise(Support),
     Event(Event),
 }
 
@@ -239,7 +239,7 @@ impl Management {
         self.index.set_pending(lacks_copy || is_joining && self.has_objects);
         let support = if self.has_objects { Support::InUse } else { Support::Empty };
         if records.shares_secrets() && self.advertised.replace(support) != Some(support) {
-            self.actions.push_back(Action::Gossip(support.entry()));
+            self.actions.push_back(Action::Advertise(support));
         }
         self.confirm(records);
     }

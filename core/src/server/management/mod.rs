@@ -19,7 +19,6 @@ pub(super) mod usage;
 
 pub(super) use last_use::LastUse;
 pub(super) use machine::{Action, Management, Surroundings};
-pub(super) use peers::read_entry;
 
 use crate::protocols::head::RequestHead;
 use alloc::string::String;

@@ -2,9 +2,7 @@
 //! control plane, and sends requests to other nodes.
 
 use super::peer_request::{PeerRequest, Progress, Purpose};
-use super::revocations::legacy;
 use super::seeds::{Seeds, WARN_MIN};
-use crate::access::auth::Revocation;
 use crate::basics::id::{AskId, Boot, ConnId, ConnIds, ConnMap, Side, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
@@ -14,15 +12,13 @@ use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, Machine as Gossip, State};
-use crate::cluster::records::{self, Summary};
+use crate::cluster::records;
 use crate::interface::host::{Action, Fault, Input, Wire};
 use crate::interface::note::{Distrust, Gone, Missing, Note};
 use crate::protocols::http1::client;
-use crate::protocols::protection::Protection;
-use crate::routing::{
-    AvailabilityKey, Change, EndpointId, Peer, PeerHealth, Peers, Place, Upstream,
-};
+use crate::routing::{Peer, PeerHealth, Peers};
 use crate::server::admin::{RequestId, Response};
+use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Message, ToWorker};
 use alloc::collections::VecDeque;
 use alloc::format;
@@ -77,18 +73,10 @@ pub(super) struct Cluster {
 /// An event from gossip that the control plane must handle.
 #[derive(Debug)]
 pub(super) enum Event {
-    /// A route has changed.
-    Route(Change),
-    /// The strongest protection among another node's agents of an endpoint has changed.
-    Protection(EndpointId, Boot, Option<Protection>),
-    /// This many of another node's tunnels for an endpoint are available, or all if `None`.
-    Available(AvailabilityKey, Place, Option<u32>),
-    /// Another node advertises this revocation.
-    Revoked(Revocation),
+    /// Another node's directory has changed.
+    Entry(Boot, DirectoryEntry),
     /// An input for the node's records.
     Records(records::Input),
-    /// Another node's support for managed objects has changed to this weight.
-    Support(Boot, u32),
     /// Whether another node has received the records that this request has written.
     Pushed(RequestId, bool),
     /// Whether the node at this address has received a part of the usage.
@@ -335,9 +323,11 @@ impl Cluster {
                     events.push(Event::Member(member));
                 }
                 gossip::Action::Serves { boot, changes } => {
-                    events.extend(
-                        changes.into_iter().filter_map(|op| self.directory_event(boot, op)),
-                    );
+                    for entry in changes.into_iter().filter_map(DirectoryEntry::decode) {
+                        self.peers_have_records |=
+                            matches!(entry, DirectoryEntry::Records(_, true));
+                        events.push(Event::Entry(boot, entry));
+                    }
                 }
                 gossip::Action::Ready { complete } if self.peers_have_records => {
                     self.awaiting_records = Some(complete);
@@ -356,32 +346,6 @@ impl Cluster {
             }
         }
         events
-    }
-
-    /// Converts a change in another node's directory into a change of routes or availability, a
-    /// summary of that node's records, or a revocation.
-    fn directory_event(&mut self, boot: Boot, op: gossip::directory::Op) -> Option<Event> {
-        if let Some(summary) = Summary::read(&op.endpoint).filter(|_| op.weight > 0) {
-            self.peers_have_records = true;
-            return Some(Event::Records(records::Input::Advertised(boot, summary)));
-        }
-        if let Some(weight) = crate::server::management::read_entry(&op) {
-            return Some(Event::Support(boot, weight));
-        }
-        let place = Place::Node(boot);
-        if let Some(key) = AvailabilityKey::read(&op.endpoint) {
-            return Some(Event::Available(key, place, u32::from(op.weight).checked_sub(1)));
-        }
-        if let Some((key, protection)) = super::precedence::read_entry(&op) {
-            return Some(Event::Protection(key, boot, protection));
-        }
-        if !op.endpoint.is_public() && op.endpoint.tcp_name().is_none() {
-            return legacy::read(&op).map(Event::Revoked);
-        }
-        Some(Event::Route(match op.weight {
-            0 => Change::Remove(op.endpoint, place),
-            weight => Change::Put(op.endpoint, Upstream { place, weight: u32::from(weight) }),
-        }))
     }
 
     /// Ends an initial sync that waits for `records`, if they have arrived or the time is up.

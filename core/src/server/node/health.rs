@@ -6,9 +6,9 @@
 use super::Node;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::cluster::gossip;
 use crate::interface::event::Event;
-use crate::routing::{AgentState, AvailabilityKey, Ejection, EndpointId, Place, Upstream};
+use crate::routing::{AgentState, Ejection, EndpointId, Place, ShortKey, Upstream};
+use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::details::HealthDetails;
 use crate::server::status::{NodePart, Query};
 use alloc::format;
@@ -45,7 +45,7 @@ impl Node {
         };
         if is_available != before.is_none() {
             let count = (!is_available).then_some(0);
-            self.routes.set_available(AvailabilityKey::of(endpoint), place, count);
+            self.routes.set_available(ShortKey::of(endpoint), place, count);
             self.changed = true;
             self.advertise_availability(endpoint);
         }
@@ -58,17 +58,13 @@ impl Node {
     }
 
     /// Updates this node's directory entry about the availability of its tunnels for `endpoint`.
-    ///
-    /// The entry exists only while a tunnel is unavailable. Its weight is the number of available
-    /// tunnels plus one, because a weight of 0 would remove it.
     pub(super) fn advertise_availability(&mut self, endpoint: &EndpointId) {
         let available = self.routes.availability(endpoint);
         let local = self.routes.get(endpoint).iter().filter(|one| !one.place.is_remote());
         let is_complete = local.clone().all(|one| available.includes(one.place));
         let count: u32 = local.map(|one| available.tunnels(*one)).sum();
-        let upstreams = if is_complete { 0 } else { count.saturating_add(1) };
-        let endpoint = AvailabilityKey::of(endpoint).entry();
-        self.send_to_gossip(gossip::Input::Serve { endpoint, upstreams });
+        let count = (!is_complete).then_some(count);
+        self.advertise(DirectoryEntry::Available(ShortKey::of(endpoint), count));
     }
 
     /// Handles a worker's report that an ejection has started, continues or has ended.

@@ -8,6 +8,7 @@ use crate::cluster::api::management::Change;
 use crate::cluster::records::{Input, Push};
 use crate::routing::Peers;
 use crate::server::admin::{Request, Response};
+use crate::server::directory_entry::DirectoryEntry;
 use crate::server::management::{Action, Command, Management, Surroundings};
 use crate::server::message::ToWorker;
 use alloc::string::String;
@@ -112,8 +113,8 @@ impl Node {
                         self.actions.append(&mut cluster.actions);
                     }
                 }
-                Action::Gossip(input) => {
-                    self.send_to_gossip(input);
+                Action::Advertise(support) => {
+                    self.advertise(DirectoryEntry::Support(Some(support)));
                     self.pump();
                 }
                 Action::Event(event) => self.events.push(event),

@@ -34,13 +34,14 @@ use super::acme_client::ToAcme;
 use super::admin::TenantRates;
 use super::admin::queries::{self, Queries};
 use super::assembly::{Assembly, Stored};
+use super::directory_entry::DirectoryEntry;
 use super::management::{LastUse, Management};
 use super::message::{Message, ToDriver, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
 use super::snapshot::Snapshot;
 use crate::access::quotas::{Quota, Ruling, Usage};
-use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::id::{Boot, ConnId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::seed::Seed;
@@ -54,7 +55,7 @@ use crate::cluster::records;
 use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
 use crate::interface::note::Note;
-use crate::routing::{Place, Routes};
+use crate::routing::{Change, Place, Routes, Upstream};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -395,6 +396,11 @@ impl Node {
         }
     }
 
+    /// Changes an entry in this node's gossip directory.
+    fn advertise(&mut self, entry: DirectoryEntry) {
+        self.send_to_gossip(entry.encode());
+    }
+
     /// Drives the cluster state and handles its events.
     fn pump(&mut self) {
         let Some(cluster) = &mut self.cluster else { return };
@@ -424,19 +430,8 @@ impl Node {
 
     fn handle_event(&mut self, event: Event) {
         match event {
-            Event::Route(change) => self.on_upstream(&change, Self::change_elsewhere),
-            Event::Protection(key, node, protection) => {
-                self.on_protection_entry(&key, node, protection);
-            }
-            Event::Available(key, place, count) => {
-                self.routes.set_available(key, place, count);
-                self.changed = true;
-            }
-            Event::Revoked(one) => self.send_to_revocations(RevocationsInput::Import(one)),
+            Event::Entry(node, entry) => self.handle_entry(node, entry),
             Event::Records(input) => self.send_to_records(input),
-            Event::Support(node, weight) => {
-                self.management.iter_mut().for_each(|it| it.peers.update(node, weight));
-            }
             Event::Pushed(request, success) => {
                 self.management.iter_mut().for_each(|it| it.on_pushed(request, success));
             }
@@ -456,6 +451,37 @@ impl Node {
                     self.over(cut);
                 }
             }
+        }
+    }
+
+    /// Handles a change in the directory of another node.
+    fn handle_entry(&mut self, node: Boot, entry: DirectoryEntry) {
+        let place = Place::Node(node);
+        match entry {
+            DirectoryEntry::Route(key, 0) => {
+                self.on_upstream(&Change::Remove(key, place), Self::change_elsewhere);
+            }
+            DirectoryEntry::Route(key, weight) => {
+                let change = Change::Put(key, Upstream { place, weight });
+                self.on_upstream(&change, Self::change_elsewhere);
+            }
+            DirectoryEntry::Available(key, count) => {
+                self.routes.set_available(key, place, count);
+                self.changed = true;
+            }
+            DirectoryEntry::Protection(key, level) => self.on_protection_entry(&key, node, level),
+            DirectoryEntry::Records(summary, true) => {
+                self.send_to_records(records::Input::Advertised(node, summary));
+            }
+            DirectoryEntry::Support(support) => {
+                self.management.iter_mut().for_each(|it| it.peers.update(node, support));
+            }
+            // A stand-in would widen its revocation to all issuers.
+            DirectoryEntry::Revocation(one, true) if !one.is_stand_in() => {
+                self.send_to_revocations(RevocationsInput::Import(one));
+            }
+            // A newer summary follows, and each node expires revocations on its own.
+            DirectoryEntry::Records(_, false) | DirectoryEntry::Revocation(..) => {}
         }
     }
 

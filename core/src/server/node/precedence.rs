@@ -6,12 +6,11 @@ use crate::access::endpoints::{Authentication, Rule};
 use crate::basics::id::Boot;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
-use crate::cluster::gossip;
 use crate::interface::host::Port;
 use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
-use crate::routing::{Change, EndpointId, Place, Routes, Upstream};
+use crate::routing::{Change, EndpointId, Place, Routes, ShortKey, Upstream};
+use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Declaration, ToWorker};
-use alloc::format;
 use alloc::vec::Vec;
 
 /// The protection of the cluster's agents, and the targets that are on standby as a result.
@@ -21,10 +20,10 @@ pub(super) struct Precedence {
     tunnels: SortedMap<Place, (Declaration, Option<AccessReport>)>,
     /// The routing keys for which `tunnels` has an upstream.
     keys: SortedSet<EndpointId>,
-    /// The directory entries of the other nodes, by shortened routing key.
-    nodes: SortedMap<(EndpointId, Boot), Protection>,
+    /// The directory entries of the other nodes.
+    nodes: SortedMap<(ShortKey, Boot), Protection>,
     /// The long routing keys that have targets, by the digests that replace them in entries.
-    long_keys: SortedMap<EndpointId, EndpointId>,
+    long_keys: SortedMap<ShortKey, EndpointId>,
     /// This node's directory entries.
     advertised: SortedMap<EndpointId, Protection>,
     standby: SortedMap<EndpointId, SortedMap<Place, Target>>,
@@ -60,7 +59,7 @@ impl Precedence {
     fn protection(&self, key: &EndpointId, place: Place) -> Protection {
         let stated = match place {
             Place::Tunnel { .. } => self.tunnels.get(&place).map(|(agent, _)| agent.protection),
-            Place::Node(boot) => self.nodes.get(&(key.shortened_for(PREFIX), boot)).copied(),
+            Place::Node(boot) => self.nodes.get(&(ShortKey::of(key), boot)).copied(),
         };
         stated.unwrap_or_default()
     }
@@ -86,7 +85,7 @@ impl Precedence {
 
     /// Returns the part of a report that describes the other agents of an endpoint.
     fn other_agents(&self, key: &EndpointId, upstreams: &[Place]) -> AccessReport {
-        let key = key.shortened_for(PREFIX);
+        let key = ShortKey::of(key);
         let entries = self.nodes.range((key.clone(), Boot(0))..=(key, Boot(u64::MAX)));
         let mut nodes: SortedSet<_> = entries.map(|((_, boot), _)| *boot).collect();
         let mut agents = SortedSet::new();
@@ -102,15 +101,6 @@ impl Precedence {
         let nodes = nodes.into_iter().filter(|_| !shared).collect();
         AccessReport { shared, nodes, ..AccessReport::default() }
     }
-}
-
-/// Parses a directory entry about protection. The protection is `None` if the entry was removed.
-pub(super) fn read_entry(op: &gossip::directory::Op) -> Option<(EndpointId, Option<Protection>)> {
-    let key = op.endpoint.as_str().strip_prefix(PREFIX)?.parse().ok()?;
-    Some((
-        key,
-        WEIGHTS.iter().find(|(_, weight)| *weight == op.weight).map(|(protection, _)| *protection),
-    ))
 }
 
 impl Node {
@@ -143,7 +133,7 @@ impl Node {
     /// Handles a change of another node's directory entry.
     pub(super) fn on_protection_entry(
         &mut self,
-        key: &EndpointId,
+        key: &ShortKey,
         node: Boot,
         protection: Option<Protection>,
     ) {
@@ -151,7 +141,7 @@ impl Node {
             Some(protection) => self.precedence.nodes.insert((key.clone(), node), protection),
             None => self.precedence.nodes.remove(&(key.clone(), node)),
         };
-        let key = self.precedence.long_keys.get(key).unwrap_or(key).clone();
+        let key = self.precedence.long_keys.get(key).unwrap_or(&key.0).clone();
         self.review_precedence(&key);
     }
 
@@ -181,10 +171,10 @@ impl Node {
     /// so they never see a new target that has to yield.
     fn review_precedence(&mut self, key: &EndpointId) {
         let targets = self.precedence.targets(key, &self.routes);
-        let shortened = key.shortened_for(PREFIX);
+        let shortened = ShortKey::of(key);
         if targets.is_empty() {
             self.precedence.long_keys.remove(&shortened);
-        } else if shortened != *key {
+        } else if shortened.0 != *key {
             self.precedence.long_keys.insert(shortened, key.clone());
         }
         let upstreams = targets.iter().filter(|(_, it)| matches!(it, Target::Upstream(_)));
@@ -250,10 +240,7 @@ impl Node {
             None => self.precedence.advertised.remove(key),
         };
         if protection != before {
-            let name = format!("{PREFIX}{}", key.shortened_for(PREFIX));
-            let endpoint = name.parse().expect("a shortened key leaves room for the prefix");
-            let weight = WEIGHTS.iter().find(|it| Some(it.0) == protection).map_or(0, |it| it.1);
-            self.send_to_gossip(gossip::Input::Serve { endpoint, upstreams: weight.into() });
+            self.advertise(DirectoryEntry::Protection(ShortKey::of(key), protection));
         }
     }
 
@@ -296,9 +283,3 @@ impl Node {
         of_port.into_iter().flatten().chain(of_rule).collect()
     }
 }
-
-/// The start of the name of a directory entry about protection.
-const PREFIX: &str = "~pw.";
-/// The weight of such an entry. The first stands for tunnels on standby.
-const WEIGHTS: [(Protection, u8); 3] =
-    [(Protection::Unstated, 1), (Protection::Password, 2), (Protection::Exclusive, 3)];

@@ -2,10 +2,10 @@
 
 use super::{Lifecycle, Node, revocations};
 use crate::basics::machine::Machine as _;
-use crate::cluster::gossip;
 use crate::cluster::history;
 use crate::cluster::records::{Action, Input, Kind};
 use crate::interface::host;
+use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{ToDriver, ToVerifier, ToWorker};
 
 impl Node {
@@ -35,12 +35,9 @@ impl Node {
                     self.erase_void_usage(&record);
                 }
                 Action::Advertise { old, new } => {
-                    for (summary, upstreams) in
-                        old.map(|old| (old, 0)).into_iter().chain([(new, 1)])
-                    {
-                        let endpoint = summary.entry();
-                        self.send_to_gossip(gossip::Input::Serve { endpoint, upstreams });
-                    }
+                    old.into_iter()
+                        .for_each(|it| self.advertise(DirectoryEntry::Records(it, false)));
+                    self.advertise(DirectoryEntry::Records(new, true));
                 }
                 Action::Pull(request) => {
                     let now = self.clock.now();
@@ -88,7 +85,7 @@ impl Node {
         use revocations::Action;
         while let Some(action) = self.revocations.poll() {
             match action {
-                Action::Gossip(input) => self.send_to_gossip(input),
+                Action::Advertise(entry) => self.advertise(entry),
                 Action::Disconnect(endpoint) => self.broadcast(&ToWorker::Disconnect(endpoint)),
                 Action::Respond(id, response) => self.respond(id, self.qualify(response)),
                 Action::Note(note) => self.actions.push_back(host::Action::Note(note)),

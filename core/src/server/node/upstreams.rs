@@ -2,10 +2,10 @@
 
 use super::{Lifecycle, Node, balance};
 use crate::basics::id::WorkerId;
-use crate::cluster::gossip;
 use crate::interface::host::Action;
 use crate::interface::note::Note;
 use crate::routing::{Change, Place};
+use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::ToWorker;
 
 impl Node {
@@ -31,7 +31,7 @@ impl Node {
         self.route(change);
         let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
         let upstreams = balance::local(self.routes.get(endpoint));
-        self.send_to_gossip(gossip::Input::Serve { endpoint: endpoint.clone(), upstreams });
+        self.advertise(DirectoryEntry::Route(endpoint.clone(), upstreams));
         if !self.routes.availability(endpoint).is_complete() {
             self.advertise_availability(endpoint);
         }

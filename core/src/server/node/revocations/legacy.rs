@@ -6,8 +6,9 @@
 
 use crate::access::auth::Revocation;
 use crate::basics::id::Boot;
-use crate::cluster::gossip::{self, NOTE_PROGRAM, directory::Op};
+use crate::cluster::gossip::{self, NOTE_PROGRAM};
 use crate::routing::EndpointId;
+use crate::server::directory_entry::DirectoryEntry;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
@@ -21,9 +22,9 @@ pub(super) struct LegacyEntries {
 }
 
 impl LegacyEntries {
-    /// Publishes or withdraws a revocation. Returns the inputs for gossip.
-    pub(super) fn set(&mut self, revocation: &Revocation, active: bool) -> Vec<gossip::Input> {
-        let mut inputs = Vec::new();
+    /// Publishes or withdraws a revocation. Returns the changes to the directory.
+    pub(super) fn set(&mut self, revocation: &Revocation, active: bool) -> Vec<DirectoryEntry> {
+        let mut changes = Vec::new();
         let endpoint = revocation.entry();
         if active {
             self.waiting.insert(revocation.clone());
@@ -33,17 +34,16 @@ impl LegacyEntries {
             sources.retain(|source| source != revocation);
             if sources.is_empty() {
                 self.published.remove(&endpoint);
-                inputs.push(gossip::Input::Serve { endpoint, upstreams: 0 });
+                changes.push(DirectoryEntry::Revocation(revocation.clone(), false));
             }
         }
         while self.published.len() < ENTRIES_MAX
             && let Some(next) = self.waiting.pop_first()
         {
-            let endpoint = next.entry();
-            self.published.entry(endpoint.clone()).or_default().push(next);
-            inputs.push(gossip::Input::Serve { endpoint, upstreams: 1 });
+            self.published.entry(next.entry()).or_default().push(next.clone());
+            changes.push(DirectoryEntry::Revocation(next, true));
         }
-        inputs
+        changes
     }
 
     /// Returns whether the older node `boot` has `revocation` or has room for it. Such a node
@@ -73,14 +73,6 @@ pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = Boot
         version.is_none_or(|(_, version)| &**version == "0.1.0")
     });
     older.map(|member| member.boot)
-}
-
-/// Returns the revocation that a change in another node's directory publishes.
-///
-/// Withdrawals are ignored, because each node expires revocations on its own. Stand-ins are ignored
-/// too, because they would widen a revocation to all issuers.
-pub(in crate::server::node) fn read(op: &Op) -> Option<Revocation> {
-    Revocation::read(&op.endpoint).filter(|revocation| op.weight > 0 && !revocation.is_stand_in())
 }
 
 /// The number of revocations that an older node can hold.

@@ -1,7 +1,7 @@
 //! Keeps the enforced revocations in step with the replicated records. Each revocation is a record
 //! whose key is the revocation's [key](Revocation::key) and whose value is empty.
 
-pub(super) mod legacy;
+mod legacy;
 pub(crate) mod list;
 mod requests;
 
@@ -19,6 +19,7 @@ use crate::interface::host::Port;
 use crate::interface::note::Note;
 use crate::routing::EndpointId;
 use crate::server::admin::{Request, RequestId, Response};
+use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::details::{Details, Receipt};
 use crate::server::status::{Listing, Paging, Report, listing};
 use alloc::boxed::Box;
@@ -93,7 +94,7 @@ pub(super) enum Input {
 #[derive(Debug)]
 pub(super) enum Action {
     /// Publish or withdraw an entry for older nodes.
-    Gossip(gossip::Input),
+    Advertise(DirectoryEntry),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
     Respond(RequestId, Response),
@@ -268,8 +269,8 @@ impl Revocations {
 
     /// Publishes a revocation for older nodes if it is active, and withdraws it otherwise.
     fn sync_legacy_entry(&mut self, revocation: &Revocation) {
-        let inputs = self.legacy.set(revocation, self.list.contains(revocation));
-        self.actions.extend(inputs.into_iter().map(Action::Gossip));
+        let entries = self.legacy.set(revocation, self.list.contains(revocation));
+        self.actions.extend(entries.into_iter().map(Action::Advertise));
     }
 
     fn warn_if_nearly_full(&mut self) {

@@ -1,0 +1,158 @@
+//! The cluster state that a node publishes in its gossip directory.
+//!
+//! A directory maps names to weights, and the weight 0 removes a name. Everything but a route uses
+//! a reserved name, which nodes that do not know it only relay.
+
+use crate::access::auth::Revocation;
+use crate::basics::varint;
+use crate::cluster::gossip::{self, directory::Op};
+use crate::cluster::records::Summary;
+use crate::protocols::protection::Protection;
+use crate::routing::{EndpointId, ShortKey};
+use alloc::format;
+
+/// A change to one entry of a node's directory. `None` and `false` remove the entry.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum DirectoryEntry {
+    /// The number of the node's tunnels for an endpoint, which gossip rounds down.
+    Route(EndpointId, u32),
+    /// How many of those tunnels are available, unless all are (`spec/routing.md`).
+    Available(ShortKey, Option<u32>),
+    /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
+    Protection(ShortKey, Option<Protection>),
+    /// The state of the node's records (`spec/records.md`).
+    Records(Summary, bool),
+    /// The node enforces managed objects (`spec/objects.md`).
+    Support(Option<Support>),
+    /// A revocation, for nodes that predate records (`spec/tokens.md`).
+    Revocation(Revocation, bool),
+}
+
+/// What a node that enforces managed objects advertises.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Support {
+    /// The node has no objects.
+    Empty,
+    /// The node has objects, which a new node must receive before it admits anybody.
+    InUse,
+}
+
+impl DirectoryEntry {
+    /// Returns the input that makes this change in the node's own directory.
+    pub fn encode(self) -> gossip::Input {
+        let name = |text: &str| text.parse().expect("an entry's name is a valid endpoint ID");
+        let (endpoint, upstreams) = match self {
+            Self::Route(key, tunnels) => (key, tunnels),
+            Self::Available(key, count) => {
+                (key.with_prefix(AVAILABLE), count.map_or(0, |count| count.saturating_add(1)))
+            }
+            Self::Protection(key, level) => (key.with_prefix(PROTECTION), weight(&LEVELS, level)),
+            Self::Records(Summary { sequence, digest }, is_set) => {
+                (name(&format!("{RECORDS}{sequence:016x}.{digest:016x}")), is_set.into())
+            }
+            Self::Support(support) => (name(SUPPORT), weight(&SUPPORTS, support)),
+            Self::Revocation(revocation, is_set) => (revocation.entry(), is_set.into()),
+        };
+        gossip::Input::Serve { endpoint, upstreams }
+    }
+
+    /// Decodes a change in another node's directory. Returns `None` for an unknown reserved name.
+    pub fn decode(Op { endpoint: name, weight }: Op) -> Option<Self> {
+        let index = usize::from(weight).checked_sub(1);
+        Some(if name.is_public() || name.tcp_name().is_some() {
+            Self::Route(name, weight.into())
+        } else if let Some(key) = ShortKey::after_prefix(AVAILABLE, &name) {
+            Self::Available(key, u32::from(weight).checked_sub(1))
+        } else if let Some(key) = ShortKey::after_prefix(PROTECTION, &name) {
+            Self::Protection(key, index.and_then(|at| LEVELS.get(at).copied()))
+        } else if let Some(summary) = name.as_str().strip_prefix(RECORDS) {
+            let (sequence, digest) = summary.split_once('.')?;
+            let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
+            let sequence = hex(sequence).filter(|sequence| *sequence < varint::END)?;
+            Self::Records(Summary { sequence, digest: hex(digest)? }, weight > 0)
+        } else if name.as_str() == SUPPORT {
+            Self::Support(index.map(|at| SUPPORTS.get(at).copied().unwrap_or(Support::InUse)))
+        } else {
+            Self::Revocation(Revocation::read(&name)?, weight > 0)
+        })
+    }
+}
+
+/// Returns the position of `value` in `all`, counted from 1, or 0 if it has none.
+fn weight<T: Copy + PartialEq>(all: &[T], value: Option<T>) -> u32 {
+    (1..).zip(all).find(|(_, one)| Some(**one) == value).map_or(0, |(weight, _)| weight)
+}
+
+const AVAILABLE: &str = "~up.";
+const PROTECTION: &str = "~pw.";
+const RECORDS: &str = "~records.";
+const SUPPORT: &str = "~objects.1";
+/// The protections in the order of their weights. The first stands for tunnels on standby.
+const LEVELS: [Protection; 3] = [Protection::Unstated, Protection::Password, Protection::Exclusive];
+const SUPPORTS: [Support; 2] = [Support::Empty, Support::InUse];
+
+#[cfg(test)]
+mod tests {
+    use super::DirectoryEntry as Entry;
+    use super::*;
+
+    fn op(name: &str, weight: u8) -> Op {
+        Op { endpoint: name.parse().unwrap(), weight }
+    }
+
+    fn encode(entry: Entry) -> Op {
+        let gossip::Input::Serve { endpoint, upstreams } = entry.encode() else { unreachable!() };
+        Op { endpoint, weight: gossip::directory::weight_of(upstreams) }
+    }
+
+    #[test]
+    fn entries_round_trip_through_their_released_encoding() {
+        let [http, tcp]: [EndpointId; 2] = ["a", "~tcp~a"].map(|key| key.parse().unwrap());
+        let protection = |level| Entry::Protection(ShortKey::of(&http), level);
+        let (summary, records) =
+            (Summary { sequence: 1, digest: 0xab }, "~records.0000000000000001.00000000000000ab");
+        let revoked = "~.s.694a5880.f4865700.ci";
+        let revocation = Revocation::read(&revoked.parse().unwrap()).unwrap();
+        for (entry, name, weight) in [
+            (Entry::Route(http.clone(), 3), "a", 3),
+            (Entry::Route(tcp.clone(), 0), "~tcp~a", 0),
+            (Entry::Available(ShortKey::of(&http), None), "~up.a", 0),
+            (Entry::Available(ShortKey::of(&tcp), Some(0)), "~up.~tcp~a", 1),
+            (protection(None), "~pw.a", 0),
+            (protection(Some(Protection::Unstated)), "~pw.a", 1),
+            (protection(Some(Protection::Password)), "~pw.a", 2),
+            (protection(Some(Protection::Exclusive)), "~pw.a", 3),
+            (Entry::Records(summary, false), records, 0),
+            (Entry::Records(summary, true), records, 1),
+            (Entry::Support(None), "~objects.1", 0),
+            (Entry::Support(Some(Support::Empty)), "~objects.1", 1),
+            (Entry::Support(Some(Support::InUse)), "~objects.1", 2),
+            (Entry::Revocation(revocation.clone(), false), revoked, 0),
+            (Entry::Revocation(revocation, true), revoked, 1),
+        ] {
+            assert_eq!(encode(entry.clone()), op(name, weight));
+            assert_eq!(Entry::decode(op(name, weight)), Some(entry));
+        }
+    }
+
+    #[test]
+    fn keys_of_any_length_have_distinct_entries() {
+        for prefix in ["", "~tcp~"] {
+            for length in [6, 123, 124, 125, 128] {
+                let [this, other] = ["a", "b"].map(|last| {
+                    let key = format!("{prefix}{}{last}", "x".repeat(length - prefix.len() - 1));
+                    Entry::Available(ShortKey::of(&key.parse().unwrap()), Some(1))
+                });
+                assert_ne!(encode(this.clone()), encode(other));
+                assert_eq!(Entry::decode(encode(this.clone())), Some(this));
+            }
+        }
+    }
+
+    #[test]
+    fn unknown_reserved_names_are_ignored() {
+        for name in ["~", "~new.a", "~up.", "~objects.2", "~records.1.2", "~.s"] {
+            assert_eq!(Entry::decode(op(name, 1)), None, "{name}");
+        }
+    }
+}
