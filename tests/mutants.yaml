@@ -1297,7 +1297,7 @@
   replace: registry.domains.iter()
   killed-by: { tests: [server::domains] }
 - name: the-preface-keeps-the-old-rules
-  file: core/src/server/node/mod.rs
+  file: core/src/server/node/publication.rs
   find: self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
   replace: let _ = ToDriver::Preface(Arc::clone(&snapshot));
   killed-by: { simulator: run --scenario tcp-ways }

@@ -80,24 +80,6 @@ impl Node {
         self.start_domain_lookups();
     }
 
-    /// Sends the registry to all parts of the node, if it has changed.
-    pub(super) fn publish_registry(&mut self) {
-        let Some(management) = &self.management else { return };
-        if management.registry().serial != self.snapshot.registry.serial {
-            let before = Arc::clone(&self.snapshot.registry);
-            let registry = Arc::new(management.registry().clone());
-            self.erase_deleted_tenants(&registry);
-            self.publish(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
-            let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
-            if is_serving && before.is_pending != registry.is_pending {
-                self.broadcast(&ToWorker::Ready(!registry.is_pending));
-            }
-            for rule in registry.rules.changes_since(&before.rules) {
-                self.review_endpoints_of(rule);
-            }
-        }
-    }
-
     /// Publishes the changed objects, and performs the actions of [`Management`].
     pub(super) fn pump_management(&mut self) {
         self.start_domain_lookups();

@@ -16,6 +16,7 @@ mod move_retries;
 mod peer_request;
 mod pending_calls;
 mod precedence;
+mod publication;
 mod quotas;
 mod replication;
 mod report;
@@ -30,17 +31,16 @@ mod usage;
 
 pub use cluster::Membership;
 
-use super::acme_client::ToAcme;
 use super::admin::TenantRates;
 use super::admin::queries::{self, Queries};
 use super::assembly::{Assembly, Stored};
 use super::directory_entry::DirectoryEntry;
 use super::management::{LastUse, Management};
-use super::message::{Message, ToDriver, ToNode, ToWorker};
+use super::message::{Message, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
 use super::snapshot::Snapshot;
-use crate::access::quotas::{Quota, Ruling, Usage};
+use crate::access::quotas::Quota;
 use crate::basics::id::{Boot, ConnId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
@@ -326,19 +326,6 @@ impl Node {
         }
     }
 
-    /// Changes the configuration, and sends the new snapshot to all parts of the node.
-    fn publish(&mut self, change: impl FnOnce(&mut Snapshot)) {
-        let before = Arc::clone(&self.snapshot);
-        change(Arc::make_mut(&mut self.snapshot));
-        let snapshot = Arc::clone(&self.snapshot);
-        self.broadcast(&ToWorker::Snapshot(Arc::clone(&snapshot)));
-        self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
-        // Each message makes the ACME client visit all certificates.
-        if snapshot.registry.serial == before.registry.serial || snapshot.changes_names(&before) {
-            self.acme.send(ToAcme::Snapshot(snapshot), &mut self.actions);
-        }
-    }
-
     fn ready(&mut self) {
         // The ACME client must have the domains before it confirms their certificates.
         self.publish_registry();
@@ -351,43 +338,6 @@ impl Node {
             self.pump_management();
             self.broadcast(&ToWorker::Ready(!self.snapshot.registry.is_pending));
         }
-    }
-
-    /// Handles a worker's report of rate limit usage, or its request to reserve or release quota.
-    fn handle_usage(&mut self, now: Instant, usage: Usage) {
-        match usage {
-            Usage::Spent(all) => {
-                if let Some(sums) = self.quotas.spend(now, all) {
-                    self.broadcast(&sums);
-                }
-            }
-            Usage::Claimed(worker, conn, endpoint, claims) => {
-                let (who, registry) =
-                    (((worker, conn), endpoint.as_ref()), &self.snapshot.registry);
-                let ruling = self.quotas.claim(who, claims.clone(), &self.routes, registry);
-                // An agent that lost its network reconnects before its old tunnels time out. So
-                // before refusing a tunnel, ping the endpoint's other tunnels. Connections count
-                // until they close, even if they are dead.
-                let may_fit =
-                    ruling.as_ref().is_err_and(|it| it.claim.quota != Quota::AgentConnections);
-                if let Some(endpoint) = endpoint.filter(|_| may_fit && self.quotas.can_defer())
-                    && self.suspect_others(&endpoint, Place::Tunnel { worker, conn })
-                {
-                    return self.quotas.defer(now, endpoint, (worker, conn), claims);
-                }
-                self.send_to_worker(worker, ToWorker::Ruling(Ruling::Claimed(conn, ruling)));
-            }
-            Usage::Released(worker, conn) => {
-                self.quotas.release((worker, conn));
-                self.settle_claims();
-            }
-        }
-    }
-
-    fn settle_claims(&mut self) {
-        let registry = &self.snapshot.registry;
-        let rulings = self.quotas.settle(self.clock.now(), &self.routes, registry, &self.suspected);
-        self.actions.extend(rulings);
     }
 
     fn send_to_gossip(&mut self, input: gossip::Input) {
@@ -569,11 +519,7 @@ impl Machine for Node {
         }
         // `Done` must be the last action that the driver receives.
         if !self.lifecycle.is_over() {
-            if core::mem::take(&mut self.changed) {
-                self.release();
-                let routes = Arc::new(self.routes.clone());
-                self.broadcast(&ToWorker::Routes(routes));
-            }
+            self.publish_routes();
             self.publish_revocations();
             self.review_evacuation();
             self.actions.append(&mut self.replies);

@@ -1,8 +1,9 @@
 //! Node-wide quota accounting: sums the workers' request rates, and reserves quota for connections
 //! and tunnels.
 
+use super::Node;
 use super::tenant_quotas::TenantQuotas;
-use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling};
+use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling, Usage};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
@@ -48,7 +49,7 @@ impl Quotas {
     }
 
     /// Adds a worker's usage of rate limits. Returns the update for all workers, if there is one.
-    pub(super) fn spend(&mut self, now: Instant, all: Vec<(Claim, Duration)>) -> Option<ToWorker> {
+    fn spend(&mut self, now: Instant, all: Vec<(Claim, Duration)>) -> Option<ToWorker> {
         for (claim, spent) in all {
             self.rates.add(now, &claim, spent);
         }
@@ -56,7 +57,7 @@ impl Quotas {
     }
 
     /// Grants or refuses a connection's request to reserve quota. A tunnel has a routing `key`.
-    pub(super) fn claim(
+    fn claim(
         &mut self,
         (who, key): (Holder, Option<&EndpointId>),
         claims: Vec<Claim>,
@@ -80,18 +81,12 @@ impl Quotas {
     }
 
     /// Decides on a refused tunnel again once the endpoint's older tunnels have been pinged.
-    pub(super) fn defer(
-        &mut self,
-        now: Instant,
-        endpoint: EndpointId,
-        who: Holder,
-        claims: Vec<Claim>,
-    ) {
+    fn defer(&mut self, now: Instant, endpoint: EndpointId, who: Holder, claims: Vec<Claim>) {
         self.pending.push_back(PendingClaim { endpoint, who, claims, until: now + PING_TIMEOUT });
     }
 
     /// Releases everything that a closed connection has reserved or requested.
-    pub(super) fn release(&mut self, who: Holder) {
+    fn release(&mut self, who: Holder) {
         self.holdings.release(who);
         self.tenants.iter_mut().for_each(|it| it.release(place_of(who)));
         self.pending.retain(|pending| pending.who != who);
@@ -105,7 +100,7 @@ impl Quotas {
 
     /// Returns the deferred decisions that are due, because the older tunnels have all responded or
     /// closed, or the ping has timed out. `suspected` holds the tunnels that have not responded.
-    pub(super) fn settle(
+    fn settle(
         &mut self,
         now: Instant,
         routes: &Routes,
@@ -137,7 +132,7 @@ impl Quotas {
         rulings
     }
 
-    pub(super) fn can_defer(&self) -> bool {
+    fn can_defer(&self) -> bool {
         self.pending.len() < PENDING_MAX
     }
 
@@ -149,6 +144,45 @@ impl Quotas {
     /// Returns the earliest deadline of a deferred decision.
     pub(super) fn deadline(&self) -> Option<Instant> {
         self.pending.front().map(|pending| pending.until)
+    }
+}
+
+impl Node {
+    /// Handles a worker's report of rate limit usage, or its request to reserve or release quota.
+    pub(super) fn handle_usage(&mut self, now: Instant, usage: Usage) {
+        match usage {
+            Usage::Spent(all) => {
+                if let Some(sums) = self.quotas.spend(now, all) {
+                    self.broadcast(&sums);
+                }
+            }
+            Usage::Claimed(worker, conn, endpoint, claims) => {
+                let (who, registry) =
+                    (((worker, conn), endpoint.as_ref()), &self.snapshot.registry);
+                let ruling = self.quotas.claim(who, claims.clone(), &self.routes, registry);
+                // An agent that lost its network reconnects before its old tunnels time out. So
+                // before refusing a tunnel, ping the endpoint's other tunnels. Connections count
+                // until they close, even if they are dead.
+                let may_fit =
+                    ruling.as_ref().is_err_and(|it| it.claim.quota != Quota::AgentConnections);
+                if let Some(endpoint) = endpoint.filter(|_| may_fit && self.quotas.can_defer())
+                    && self.suspect_others(&endpoint, Place::Tunnel { worker, conn })
+                {
+                    return self.quotas.defer(now, endpoint, (worker, conn), claims);
+                }
+                self.send_to_worker(worker, ToWorker::Ruling(Ruling::Claimed(conn, ruling)));
+            }
+            Usage::Released(worker, conn) => {
+                self.quotas.release((worker, conn));
+                self.settle_claims();
+            }
+        }
+    }
+
+    pub(super) fn settle_claims(&mut self) {
+        let registry = &self.snapshot.registry;
+        let rulings = self.quotas.settle(self.clock.now(), &self.routes, registry, &self.suspected);
+        self.actions.extend(rulings);
     }
 }
 

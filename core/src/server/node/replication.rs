@@ -6,7 +6,7 @@ use crate::cluster::history;
 use crate::cluster::records::{Action, Input, Kind};
 use crate::interface::host;
 use crate::server::directory_entry::DirectoryEntry;
-use crate::server::message::{ToDriver, ToVerifier, ToWorker};
+use crate::server::message::{ToDriver, ToWorker};
 
 impl Node {
     pub(super) fn send_to_records(&mut self, input: Input) {
@@ -62,17 +62,6 @@ impl Node {
         if let Some(cluster) = &mut self.cluster {
             self.actions.append(&mut cluster.actions);
         }
-    }
-
-    /// Returns the message with the changes that the verifier lacks, if there are any. A driver that
-    /// restores revocations must deliver this message before it starts the workers.
-    pub fn take_revocation_update(&mut self) -> Option<ToVerifier> {
-        self.revocations.take_update().map(|update| ToVerifier::UpdateRevocations(update.into()))
-    }
-
-    pub(super) fn publish_revocations(&mut self) {
-        let update = self.take_revocation_update();
-        self.actions.extend(update.map(ToVerifier::send));
     }
 
     pub(super) fn send_to_revocations(&mut self, input: revocations::Input) {

@@ -1,0 +1,59 @@
+//! Sends the node's configuration, routes and revocations to the parts that enforce them.
+
+use super::{Lifecycle, Node};
+use crate::server::acme_client::ToAcme;
+use crate::server::message::{ToDriver, ToVerifier, ToWorker};
+use crate::server::snapshot::Snapshot;
+use alloc::sync::Arc;
+
+impl Node {
+    /// Changes the configuration, and sends the new snapshot to all parts of the node.
+    pub(super) fn publish(&mut self, change: impl FnOnce(&mut Snapshot)) {
+        let before = Arc::clone(&self.snapshot);
+        change(Arc::make_mut(&mut self.snapshot));
+        let snapshot = Arc::clone(&self.snapshot);
+        self.broadcast(&ToWorker::Snapshot(Arc::clone(&snapshot)));
+        self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
+        // Each message makes the ACME client visit all certificates.
+        if snapshot.registry.serial == before.registry.serial || snapshot.changes_names(&before) {
+            self.acme.send(ToAcme::Snapshot(snapshot), &mut self.actions);
+        }
+    }
+
+    /// Sends the registry to all parts of the node, if it has changed.
+    pub(super) fn publish_registry(&mut self) {
+        let Some(management) = &self.management else { return };
+        if management.registry().serial != self.snapshot.registry.serial {
+            let before = Arc::clone(&self.snapshot.registry);
+            let registry = Arc::new(management.registry().clone());
+            self.erase_deleted_tenants(&registry);
+            self.publish(|snapshot| snapshot.set_registry(Arc::clone(&registry)));
+            let is_serving = matches!(self.lifecycle, Lifecycle::Serving);
+            if is_serving && before.is_pending != registry.is_pending {
+                self.broadcast(&ToWorker::Ready(!registry.is_pending));
+            }
+            for rule in registry.rules.changes_since(&before.rules) {
+                self.review_endpoints_of(rule);
+            }
+        }
+    }
+
+    /// Sends the routing table to the workers, if it has changed.
+    pub(super) fn publish_routes(&mut self) {
+        if core::mem::take(&mut self.changed) {
+            self.release();
+            self.broadcast(&ToWorker::Routes(Arc::new(self.routes.clone())));
+        }
+    }
+
+    /// Returns the message with the changes that the verifier lacks, if there are any. A driver that
+    /// restores revocations must deliver this message before it starts the workers.
+    pub fn take_revocation_update(&mut self) -> Option<ToVerifier> {
+        self.revocations.take_update().map(|update| ToVerifier::UpdateRevocations(update.into()))
+    }
+
+    pub(super) fn publish_revocations(&mut self) {
+        let update = self.take_revocation_update();
+        self.actions.extend(update.map(ToVerifier::send));
+    }
+}
