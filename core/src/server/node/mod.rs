@@ -1,4 +1,15 @@
 //! The control plane of a node: routing table, cluster membership and shutdown.
+//!
+//! Each part queues its actions, and a `pump` method performs them. Some orders matter:
+//!
+//! 1. Every write to the records is followed by `pump_records`, which passes the changes to their
+//!    features. `pump_history` does that itself, and `pump_records` ends with `pump_revocations`.
+//! 2. `pump` runs gossip, whose events change routes and records. `poll` calls it only while no
+//!    action is queued, so `tick` must call it too, after the parts that can advertise something.
+//! 3. `pump_management` follows both. It publishes the registry that `pump_records` has updated,
+//!    and only then responds. `pump_queries` follows each input of a query.
+//! 4. Routes and revocations are published last, once for any number of changes. Held calls return
+//!    to their workers after the routes that they have waited for.
 
 mod acme;
 mod admin;
