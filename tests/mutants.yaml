@@ -489,8 +489,8 @@
   killed-by: { tests: [server::calls] }
 - name: an-upstream-that-was-removed-remains
   file: core/src/routing/routes.rs
-  find: Change::Remove(..) => others.collect(),
-  replace: Change::Remove(..) => held.into(),
+  find: held.place != place
+  replace: held.place != place || weight.is_none()
   killed-by: { tests: [laws::data_structures] }
 - name: the-last-label-names-the-endpoint
   file: core/src/routing/endpoint.rs
@@ -1597,8 +1597,8 @@
   killed-by: { tests: [server::scopes] }
 - name: tenant-filter-includes-every-endpoint
   file: core/src/routing/tenant_filter.rs
-  find: "name == key.tenant_name()"
-  replace: "name == key.tenant_name() || true"
+  find: "name == id.tenant_name()"
+  replace: "name == id.tenant_name() || true"
   killed-by: { tests: [server::scopes] }
 - name: other-nodes-get-no-tenant-filter
   file: core/src/server/cluster_query/job.rs

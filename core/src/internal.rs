@@ -164,9 +164,13 @@ pub mod proxy_protocol {
 pub mod server {
     pub use crate::proxy::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::proxy::traffic::Counts as TrafficCounts;
+    pub use crate::routing::key::{Protocol, RouteKey};
+    pub use crate::routing::routes::RouteChange;
     pub use crate::server::assembly::{Assembly, Stored};
     pub use crate::server::directory_entry::DirectoryEntry;
-    pub use crate::server::message::{Message, ToDriver, ToNode, ToVerifier, ToWorker};
+    pub use crate::server::message::{
+        Message, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker,
+    };
     pub use crate::server::node::Node;
     pub use crate::server::options::Options;
     pub use crate::server::snapshot::Snapshot;

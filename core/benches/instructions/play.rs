@@ -244,7 +244,7 @@ impl Setup {
         }
         while let Some(letter) = self.nodes[at].queues.letters.pop_front() {
             if let Message::Node(ToNode::Changed(change)) = letter {
-                self.spread(&change);
+                self.spread(&change.into());
             } else if let Message::Verifier(ToVerifier::Verify { port, token, .. }) = letter {
                 let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);

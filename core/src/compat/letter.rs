@@ -6,12 +6,12 @@ use crate::access::quotas::{Ruling, Usage};
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
 use crate::basics::reason::Reason;
 use crate::interface::host::{Address, Port};
+use crate::protocols::head::RequestHead;
 use crate::protocols::rpc::Word;
-use crate::routing::{Change, EndpointId, Peers, Place, Routes};
-use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
+use crate::routing::{Change, EndpointId, Peers, Place, RouteKey, Routes, Tried};
+use crate::server::message::{self, CallId, Message, ToNode, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
 use crate::server::status::{Inquiry, Part};
-use crate::server::{CallId, PendingCall};
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
@@ -182,18 +182,50 @@ pub enum Letter {
     Left,
 }
 
+/// A call for which an upstream has yet to be chosen.
+#[derive(Clone, Debug)]
+pub struct PendingCall {
+    /// The call's ID.
+    pub call: CallId,
+    /// The endpoint that the call is for.
+    pub endpoint: EndpointId,
+    /// The target at which the previous attempt failed, if this is a retry.
+    pub tried: Option<Tried>,
+    /// The request head.
+    pub head: RequestHead,
+    /// Whether the request has no body.
+    pub end: bool,
+}
+
+impl From<Box<PendingCall>> for Box<message::PendingCall> {
+    fn from(released: Box<PendingCall>) -> Self {
+        let PendingCall { call, endpoint, tried, head, end } = *released;
+        let endpoint = RouteKey::decode(endpoint);
+        Self::new(message::PendingCall { call, endpoint, tried, head, end })
+    }
+}
+
+impl From<Box<message::PendingCall>> for Box<PendingCall> {
+    fn from(pending: Box<message::PendingCall>) -> Self {
+        let message::PendingCall { call, endpoint, tried, head, end } = *pending;
+        Self::new(PendingCall { call, endpoint: endpoint.encode().into_owned(), tried, head, end })
+    }
+}
+
 /// Generates both conversions from rows of the form `[Letter = Message fields]`. The `status` module
 /// converts `Inquire` and `Reported`.
 macro_rules! conversions {
-    ($($to:pat => $machine:ident($kind:ident) { $([$old:ident = $new:ident $($fields:tt)?])* })*) => {
+    ($($to:pat => $machine:ident($kind:ident) {
+        $([$old:ident = $new:ident $(($($arg:ident),*))? $({ $($field:ident),* })?])*
+    })*) => {
         impl Letter {
             /// Converts the letter, or returns `None` if it means nothing to the recipient `to`.
             #[doc(hidden)]
             #[allow(unreachable_patterns, reason = "of several rows for a letter, the first applies")]
             pub fn into_message(self, to: Address) -> Option<Message> {
                 Some(match (to, self) {
-                    $($(($to, Self::$old $($fields)?) => {
-                        Message::$machine($kind::$new $($fields)?)
+                    $($(($to, Self::$old $(($($arg),*))? $({ $($field),* })?) => {
+                        Message::$machine($kind::$new $(($($arg.into()),*))? $({ $($field),* })?)
                     })*)*
                     (Address::Verifier, Self::Verify { worker, port, token, again }) => {
                         let registry = Some(Arc::default());
@@ -215,7 +247,9 @@ macro_rules! conversions {
             #[allow(unreachable_patterns, reason = "any new message lacks a row")]
             pub fn from_message(message: Message) -> Option<Self> {
                 Some(match message {
-                    $($(Message::$machine($kind::$new $($fields)?) => Self::$old $($fields)?,)*)*
+                    $($(Message::$machine($kind::$new $(($($arg),*))? $({ $($field),* })?) => {
+                        Self::$old $(($($arg.into()),*))? $({ $($field),* })?
+                    })*)*
                     Message::Verifier(ToVerifier::Verify { worker, port, token, again, .. }) => {
                         Self::Verify { worker, port, token, again }
                     }

@@ -7,6 +7,7 @@ pub(crate) mod aliases;
 pub(crate) mod letter;
 pub mod prefetch;
 mod revocations;
+pub(crate) mod routing;
 pub(crate) mod rules;
 pub(crate) mod server;
 mod status;

@@ -3,7 +3,7 @@
 //! A node learns this from its own tunnels, and from entries in the other nodes' gossip directories
 //! (`spec/routing.md`).
 
-use super::endpoint::{EndpointId, ShortKey};
+use super::key::{RouteKey, ShortKey};
 use super::routes::{Place, Routes, Upstream, shard_of};
 use crate::basics::sorted_map::SortedMap;
 use alloc::sync::Arc;
@@ -56,7 +56,7 @@ impl Routes {
     }
 
     /// Returns the availability of the targets of `endpoint`.
-    pub(crate) fn availability(&self, endpoint: &EndpointId) -> Available<'_> {
+    pub(crate) fn availability(&self, endpoint: &RouteKey) -> Available<'_> {
         if self.availability.is_empty() {
             return Available(None);
         }
@@ -96,7 +96,7 @@ mod tests {
     fn endpoint_ids_of_any_length_have_their_own_availability() {
         let place = Place::Node(Boot(1));
         for length in [1, 123, 124, 125, 128] {
-            let [this, other]: [EndpointId; 2] =
+            let [this, other]: [RouteKey; 2] =
                 ["a", "b"].map(|last| ("x".repeat(length - 1) + last).parse().unwrap());
             let (key, mut routes) = (ShortKey::of(&this), Routes::new());
             routes.set_available(key.clone(), place, Some(0));

@@ -5,7 +5,7 @@
 //! therefore not ejected. It is skipped when it is ahead of its turn in a weighted round robin, and
 //! only while another target behaves differently.
 
-use super::endpoint::EndpointId;
+use super::key::RouteKey;
 use super::outliers::Rank;
 use super::routes::{Place, Upstream};
 use crate::basics::sorted_map::SortedMap;
@@ -15,7 +15,7 @@ use core::time::Duration;
 /// One worker's record of the targets whose latest calls ended early.
 #[derive(Default, Debug)]
 pub(crate) struct EarlyEnds {
-    endpoints: SortedMap<EndpointId, Streaks>,
+    endpoints: SortedMap<RouteKey, Streaks>,
     /// The total number of streaks.
     count: usize,
     next_sweep: Instant,
@@ -43,7 +43,7 @@ struct Streak {
 
 impl EarlyEnds {
     /// Returns `true` if [`review`](Self::review) could limit a target of `endpoint`.
-    pub(crate) fn has_suspects(&self, now: Instant, endpoint: &EndpointId) -> bool {
+    pub(crate) fn has_suspects(&self, now: Instant, endpoint: &RouteKey) -> bool {
         let streaks = self.endpoints.get(endpoint);
         streaks.is_some_and(|all| all.targets.values().any(|one| one.is_suspect(now)))
     }
@@ -52,7 +52,7 @@ impl EarlyEnds {
     pub(crate) fn review(
         &mut self,
         now: Instant,
-        endpoint: &EndpointId,
+        endpoint: &RouteKey,
         group: &[Upstream],
         is_usable: impl Fn(Place) -> bool,
         ranks: &mut SortedMap<Place, Rank>,
@@ -77,7 +77,7 @@ impl EarlyEnds {
     }
 
     /// Counts a call toward the share of its target.
-    pub(crate) fn begin(&mut self, endpoint: &EndpointId, Upstream { place, weight }: Upstream) {
+    pub(crate) fn begin(&mut self, endpoint: &RouteKey, Upstream { place, weight }: Upstream) {
         if let Some(all) = self.endpoints.get_mut(endpoint)
             && let Some(streak) = all.targets.get_mut(&place)
         {
@@ -86,7 +86,7 @@ impl EarlyEnds {
     }
 
     /// Records that the service behind `place` has ended a call early.
-    pub(crate) fn record(&mut self, now: Instant, endpoint: &EndpointId, place: Place) {
+    pub(crate) fn record(&mut self, now: Instant, endpoint: &RouteKey, place: Place) {
         if self.next_sweep <= now {
             self.sweep(now);
         }
@@ -101,7 +101,7 @@ impl EarlyEnds {
     }
 
     /// Ends the streak of a target that has served a call normally.
-    pub(crate) fn clear(&mut self, endpoint: &EndpointId, place: Place) {
+    pub(crate) fn clear(&mut self, endpoint: &RouteKey, place: Place) {
         if let Some(all) = self.endpoints.get_mut(endpoint) {
             self.count -= usize::from(all.targets.remove(&place).is_some());
             if all.targets.is_empty() {
@@ -111,14 +111,14 @@ impl EarlyEnds {
     }
 
     /// Records that a service of `endpoint` has sent data on a TCP connection.
-    pub(crate) fn record_data(&mut self, endpoint: &EndpointId) {
+    pub(crate) fn record_data(&mut self, endpoint: &RouteKey) {
         if let Some(all) = self.endpoints.get_mut(endpoint) {
             all.sends_data = true;
         }
     }
 
     /// Returns `true` if a service of `endpoint` has sent data since the endpoint has had streaks.
-    pub(crate) fn sends_data(&self, endpoint: &EndpointId) -> bool {
+    pub(crate) fn sends_data(&self, endpoint: &RouteKey) -> bool {
         self.endpoints.get(endpoint).is_some_and(|all| all.sends_data)
     }
 

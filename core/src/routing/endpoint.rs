@@ -5,10 +5,8 @@ use super::public_url::PublicUrl;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, RequestHead, valid_authority};
 use alloc::sync::Arc;
-use blake2::{Blake2s256, Digest as _};
 use core::borrow::Borrow;
 use core::net::Ipv4Addr;
-use data_encoding::HEXLOWER;
 
 /// The lowercase name of the header with which a client selects an endpoint.
 pub const HEADER: &str = "x-pico-endpoint";
@@ -16,13 +14,10 @@ pub const HEADER: &str = "x-pico-endpoint";
 /// The maximum length of an endpoint ID, in bytes.
 pub(super) const BYTES_MAX: usize = 128;
 
-/// The start of a TCP endpoint's routing key (`spec/tcp.md`).
-pub(super) const TCP_PREFIX: &str = "~tcp~";
-
 /// The name of an endpoint: 1 to 128 unreserved URI characters (RFC 3986, section 2.3), in
 /// lowercase.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct EndpointId(Arc<str>);
+pub struct EndpointId(pub(super) Arc<str>);
 
 impl EndpointId {
     /// Parses an endpoint ID and converts it to lowercase.
@@ -50,50 +45,9 @@ impl EndpointId {
         !self.0.starts_with('~')
     }
 
-    /// Returns the reserved ID under which nodes route the TCP endpoint with this ID. Returns `None`
-    /// if this ID is reserved or has more than 123 characters, and so cannot name a TCP endpoint.
-    #[doc(hidden)]
-    pub fn tcp_key(&self) -> Option<Self> {
-        let fits = self.is_public() && TCP_PREFIX.len() + self.0.len() <= BYTES_MAX;
-        fits.then(|| Self([TCP_PREFIX, &self.0].concat().into()))
-    }
-
-    /// If this is the [routing key](Self::tcp_key) of a TCP endpoint, returns that endpoint's ID.
-    #[doc(hidden)]
-    pub fn tcp_name(&self) -> Option<&str> {
-        self.0.strip_prefix(TCP_PREFIX)
-    }
-
-    /// Converts between the ID of an HTTP endpoint and the routing key of its TCP namesake.
-    pub(crate) fn other_protocol(&self) -> Option<Self> {
-        self.tcp_name().map_or_else(|| self.tcp_key(), |name| name.parse().ok())
-    }
-
-    /// Returns the ID that tokens and quotas use for this routing key.
-    pub(crate) fn without_protocol(&self) -> Self {
-        self.tcp_name().map_or_else(|| self.clone(), |name| Self(name.into()))
-    }
-}
-
-/// Identifies an endpoint after the prefix of a directory entry's name. This is the routing key,
-/// or `~` and its digest if the key leaves no room for a prefix of four bytes.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct ShortKey(pub(crate) EndpointId);
-
-impl ShortKey {
-    pub(crate) fn of(key: &EndpointId) -> Self {
-        if key.0.len() + 4 <= BYTES_MAX {
-            return Self(key.clone());
-        }
-        Self(EndpointId(["~", &HEXLOWER.encode(&Blake2s256::digest(&*key.0))].concat().into()))
-    }
-
-    pub(crate) fn after_prefix(prefix: &str, name: &EndpointId) -> Option<Self> {
-        name.0.strip_prefix(prefix)?.parse().ok().map(Self)
-    }
-
-    pub(crate) fn with_prefix(&self, prefix: &str) -> EndpointId {
-        [prefix, self.0.as_str()].concat().parse().expect("a short key leaves room for a prefix")
+    /// Returns the name of the tenant that owns this endpoint, if such a tenant exists.
+    pub(crate) fn tenant_name(&self) -> &str {
+        self.0.split_once('-').map_or(&self.0, |(name, _)| name)
     }
 }
 

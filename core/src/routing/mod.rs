@@ -7,10 +7,11 @@ mod choose;
 mod early_ends;
 mod endpoint;
 mod hosts;
+pub(crate) mod key;
 pub(crate) mod outliers;
 mod peers;
 mod public_url;
-mod routes;
+pub(crate) mod routes;
 mod shortcuts;
 mod tenant_filter;
 
@@ -20,22 +21,24 @@ pub(crate) use choose::{BUSY, choose_sticky};
 pub use choose::{Failure, Loads, Tried, choose};
 pub(crate) use early_ends::EarlyEnds;
 pub use endpoint::{EndpointId, HEADER};
-pub(crate) use endpoint::{
-    ShortKey, endpoint_by_authority, endpoint_by_header, endpoint_by_host, endpoint_by_name,
-    host_name, host_of,
-};
 #[doc(hidden)]
 pub use endpoint::{endpoint_among, endpoint_of};
+pub(crate) use endpoint::{
+    endpoint_by_authority, endpoint_by_header, endpoint_by_host, endpoint_by_name, host_name,
+    host_of,
+};
 pub use hosts::{HostError, Hosts};
+pub(crate) use key::{Protocol, RouteKey, ShortKey};
 pub(crate) use outliers::{Ejection, Outliers, Purpose, Rank, Verdict};
 #[doc(hidden)]
 pub use peers::{Peer, PeerHealth, Peers};
 pub use public_url::PublicUrl;
 pub use routes::Place;
+pub(crate) use routes::RouteChange;
 #[doc(hidden)]
-pub use routes::{Change, Routes, Upstream};
+pub use routes::{Routes, Upstream};
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;
 pub(crate) use tenant_filter::TenantFilter;
 
 #[doc(hidden)]
-pub use crate::compat::aliases::Standing;
+pub use crate::compat::{aliases::Standing, routing::Change};

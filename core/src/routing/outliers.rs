@@ -6,7 +6,7 @@
 //! each target with the best other one, the *reference*. The reference is never ejected, and errors
 //! that occur on every copy of a service raise the threshold for all of them.
 
-use super::endpoint::EndpointId;
+use super::key::RouteKey;
 use super::routes::{Place, Upstream};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -20,7 +20,7 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 pub(crate) struct Outliers {
     /// A target has a history only after a failure, so healthy endpoints use no memory.
-    histories: SortedMap<EndpointId, SortedMap<Place, History>>,
+    histories: SortedMap<RouteKey, SortedMap<Place, History>>,
     /// The total number of histories.
     count: usize,
     /// When old histories were last removed.
@@ -67,7 +67,7 @@ pub(crate) enum Rank {
 /// The start or end of an ejection.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ejection {
-    pub(crate) endpoint: EndpointId,
+    pub(crate) endpoint: RouteKey,
     pub(crate) place: Place,
     /// The cause if a back-off period starts, or `None` if the ejection has ended.
     pub(crate) cause: Option<EjectionCause>,
@@ -121,7 +121,7 @@ struct History {
 impl Outliers {
     /// Returns `true` if a target of `endpoint` is ejected or has failed often enough that it could
     /// be. If not, [`review`](Self::review) has no effect.
-    pub(crate) fn has_suspects(&self, endpoint: &EndpointId) -> bool {
+    pub(crate) fn has_suspects(&self, endpoint: &RouteKey) -> bool {
         let is_suspect = |history: &History| history.ejected || history.is_outlier(1, 0);
         self.histories.get(endpoint).is_some_and(|all| all.values().any(is_suspect))
     }
@@ -133,7 +133,7 @@ impl Outliers {
     pub(crate) fn review(
         &mut self,
         now: Instant,
-        endpoint: &EndpointId,
+        endpoint: &RouteKey,
         group: &[Upstream],
         is_usable: impl Fn(Place) -> bool,
         ranks: &mut SortedMap<Place, Rank>,
@@ -172,7 +172,7 @@ impl Outliers {
     }
 
     /// Registers an attempt that is sent to `place`. Pass the result to [`record`](Self::record).
-    pub(crate) fn begin(&mut self, now: Instant, endpoint: &EndpointId, place: Place) -> Purpose {
+    pub(crate) fn begin(&mut self, now: Instant, endpoint: &RouteKey, place: Place) -> Purpose {
         match self.history(endpoint, place) {
             Some(history) if history.ejected && history.is_probe_due(now) => {
                 // Send no other probe, unless this one is a long poll or hangs.
@@ -188,7 +188,7 @@ impl Outliers {
     pub(crate) fn record(
         &mut self,
         now: Instant,
-        endpoint: &EndpointId,
+        endpoint: &RouteKey,
         Upstream { place, weight }: Upstream,
         purpose: Purpose,
         verdict: Verdict,
@@ -209,7 +209,7 @@ impl Outliers {
     }
 
     /// Records that the target's latest failure has kept a client waiting.
-    pub(crate) fn mark_silent(&mut self, endpoint: &EndpointId, place: Place) {
+    pub(crate) fn mark_silent(&mut self, endpoint: &RouteKey, place: Place) {
         if let Some(history) = self.history(endpoint, place) {
             history.silent = true;
         }
@@ -217,7 +217,7 @@ impl Outliers {
 
     /// Returns `true` if a target whose probe is due must respond to a ping first. The probe then
     /// waits for [`record_ping`](Self::record_ping).
-    pub(crate) fn begin_ping(&mut self, now: Instant, endpoint: &EndpointId, place: Place) -> bool {
+    pub(crate) fn begin_ping(&mut self, now: Instant, endpoint: &RouteKey, place: Place) -> bool {
         let is_silent = |one: &&mut History| one.silent && now < one.updated + SILENCE_LIFETIME;
         let history = self.history(endpoint, place).filter(is_silent);
         history.map(|history| history.until = now + BACKOFF_MAX).is_some()
@@ -227,7 +227,7 @@ impl Outliers {
     pub(crate) fn record_ping(
         &mut self,
         now: Instant,
-        endpoint: &EndpointId,
+        endpoint: &RouteKey,
         place: Place,
         responded: bool,
     ) {
@@ -241,7 +241,7 @@ impl Outliers {
     }
 
     /// Removes the history of a target, which ends its ejection.
-    pub(crate) fn forget(&mut self, endpoint: &EndpointId, place: Place) {
+    pub(crate) fn forget(&mut self, endpoint: &RouteKey, place: Place) {
         let Some(histories) = self.histories.get_mut(endpoint) else { return };
         let Some(mut history) = histories.remove(&place) else { return };
         if histories.is_empty() {
@@ -257,12 +257,12 @@ impl Outliers {
         self.changes.pop_front()
     }
 
-    fn history(&mut self, endpoint: &EndpointId, place: Place) -> Option<&mut History> {
+    fn history(&mut self, endpoint: &RouteKey, place: Place) -> Option<&mut History> {
         self.histories.get_mut(endpoint)?.get_mut(&place)
     }
 
     /// Creates a history for a target, if it has none and there is room.
-    fn track(&mut self, now: Instant, endpoint: &EndpointId, place: Place) {
+    fn track(&mut self, now: Instant, endpoint: &RouteKey, place: Place) {
         if self.swept.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
             self.sweep(now);
         }
@@ -340,7 +340,7 @@ impl History {
     }
 
     /// Returns the report of the current state, or `None` if no ejection has started or ended.
-    fn report(&mut self, endpoint: &EndpointId, place: Place) -> Option<Ejection> {
+    fn report(&mut self, endpoint: &RouteKey, place: Place) -> Option<Ejection> {
         let was_reported = core::mem::replace(&mut self.reported, self.ejected);
         let cause =
             if self.unreachable { EjectionCause::Unreachable } else { EjectionCause::Errors };

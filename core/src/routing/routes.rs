@@ -3,6 +3,7 @@
 
 use super::availability::Availability;
 use super::endpoint::EndpointId;
+use super::key::RouteKey;
 use super::shortcuts::Shortcuts;
 use crate::basics::id::{Boot, ConnId, WorkerId};
 use crate::basics::seed::fnv1a;
@@ -48,16 +49,26 @@ pub struct Upstream {
     pub weight: u32,
 }
 
-/// A change to the routing table.
+/// Adds, updates or removes one upstream of an endpoint.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Change {
-    /// Adds an upstream to an endpoint, or updates the upstream with the same target.
-    Put(EndpointId, Upstream),
-    /// Removes the upstream with this target from an endpoint.
-    Remove(EndpointId, Place),
+pub struct RouteChange {
+    /// The endpoint.
+    pub key: RouteKey,
+    /// The upstream's target.
+    pub place: Place,
+    /// The upstream's new weight, or `None` to remove the upstream.
+    pub weight: Option<u32>,
 }
 
-type Shard = SortedMap<EndpointId, Arc<[Upstream]>>;
+/// An entry of the routing table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Route {
+    pub(crate) upstreams: Arc<[Upstream]>,
+    /// The encoded key, unless it equals the ID. The released iterators return references to it.
+    pub(crate) encoded: Option<EndpointId>,
+}
+
+type Shard = SortedMap<RouteKey, Route>;
 type Group = Vec<Arc<Shard>>;
 
 /// The fan-out of the routing table: the number of groups, and of shards per group. A change copies
@@ -66,8 +77,8 @@ const FAN: usize = 64;
 
 /// The routing table, which maps each endpoint to its upstreams.
 ///
-/// The table is copy-on-write: clones share their data, and [`apply`](Self::apply) copies only the
-/// parts that change.
+/// The table is copy-on-write: clones share their data, and a change copies only the parts that
+/// it affects.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Routes {
     groups: Vec<Arc<Group>>,
@@ -92,39 +103,38 @@ impl Routes {
         }
     }
 
-    /// Returns the upstreams that serve `endpoint`.
-    pub fn get(&self, endpoint: &EndpointId) -> &[Upstream] {
-        let (group, shard) = shard_of(endpoint);
+    /// Returns the upstreams of an endpoint.
+    pub(crate) fn of(&self, key: &RouteKey) -> &[Upstream] {
+        let (group, shard) = shard_of(&key.encode());
         let shard = self.groups.get(group).and_then(|group| group.get(shard));
-        let held = shard.expect("group and shard indexes are less than FAN").get(endpoint);
-        held.map_or(&[], |upstreams| upstreams)
+        let held = shard.expect("group and shard indexes are less than FAN").get(key);
+        held.map_or(&[], |route| &route.upstreams)
     }
 
-    /// Iterates over all endpoints and their upstreams.
-    pub fn iter(&self) -> impl Iterator<Item = (&EndpointId, &[Upstream])> {
-        self.shards().flat_map(|shard| shard.iter()).map(|(id, ups)| (id, &ups[..]))
+    /// Iterates over all entries.
+    pub(crate) fn entries(&self) -> impl Iterator<Item = (&RouteKey, &Route)> {
+        self.shards().flat_map(|shard| shard.iter())
     }
 
-    /// Iterates over the endpoints that sort after `after` and their upstreams, ordered by endpoint
-    /// ID.
-    pub fn after<'a>(
+    /// Iterates in order over the entries whose keys sort after `after`.
+    pub(crate) fn entries_after<'a>(
         &'a self,
-        after: Option<&EndpointId>,
-    ) -> impl Iterator<Item = (&'a EndpointId, &'a [Upstream])> + use<'a> {
+        after: Option<&RouteKey>,
+    ) -> impl Iterator<Item = (&'a RouteKey, &'a Route)> + use<'a> {
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut heads = SortedMap::new();
         for shard in self.shards() {
-            let mut rest = shard.range::<EndpointId, _>((from, Bound::Unbounded));
-            if let Some((endpoint, upstreams)) = rest.next() {
-                heads.insert(endpoint, (upstreams, rest));
+            let mut rest = shard.range::<RouteKey, _>((from, Bound::Unbounded));
+            if let Some((key, route)) = rest.next() {
+                heads.insert(key, (route, rest));
             }
         }
         core::iter::from_fn(move || {
-            let (endpoint, (upstreams, mut rest)) = heads.pop_first()?;
-            if let Some((next, others)) = rest.next() {
-                heads.insert(next, (others, rest));
+            let (key, (route, mut rest)) = heads.pop_first()?;
+            if let Some((next, other)) = rest.next() {
+                heads.insert(next, (other, rest));
             }
-            Some((endpoint, &upstreams[..]))
+            Some((key, route))
         })
     }
 
@@ -139,26 +149,21 @@ impl Routes {
     }
 
     /// Applies one change to the table.
-    pub fn apply(&mut self, change: &Change) {
-        let (endpoint, place) = match change {
-            Change::Put(endpoint, upstream) => (endpoint, upstream.place),
-            Change::Remove(endpoint, place) => (endpoint, *place),
-        };
-        let held = self.get(endpoint);
-        let others = held.iter().copied().filter(|held| held.place != place);
-        let upstreams: Arc<[Upstream]> = match change {
-            Change::Put(_, upstream) => others.chain([*upstream]).collect(),
-            Change::Remove(..) => others.collect(),
-        };
-        let (group, shard) = shard_of(endpoint);
+    pub(crate) fn update(&mut self, &RouteChange { ref key, place, weight }: &RouteChange) {
+        let others = self.of(key).iter().copied().filter(|held| held.place != place);
+        let upstreams: Arc<[_]> =
+            others.chain(weight.map(|weight| Upstream { place, weight })).collect();
+        let encoded = key.encode();
+        let (group, shard) = shard_of(&encoded);
         let group = self.groups.get_mut(group).map(Arc::make_mut);
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
         let shard = shard.expect("group and shard indexes are less than FAN");
         self.count -= shard.len();
         if upstreams.is_empty() {
-            shard.remove(endpoint);
+            shard.remove(key);
         } else {
-            shard.insert(endpoint.clone(), upstreams);
+            let encoded = (*encoded != key.id).then(|| encoded.into_owned());
+            shard.insert(key.clone(), Route { upstreams, encoded });
         }
         self.count += shard.len();
     }
@@ -174,10 +179,10 @@ impl Default for Routes {
     }
 }
 
-/// Returns the index of an endpoint's group, and of its shard within that group.
-pub(super) fn shard_of(endpoint: &EndpointId) -> (usize, usize) {
+/// Returns the index of an encoded key's group, and of its shard within that group.
+pub(super) fn shard_of(encoded: &EndpointId) -> (usize, usize) {
     let fan = u64::try_from(FAN).expect("FAN fits in u64");
-    let hash = fnv1a(endpoint.as_str().as_bytes());
+    let hash = fnv1a(encoded.as_str().as_bytes());
     let below = |number: u64| usize::try_from(number % fan).expect("less than FAN");
     (below(hash / fan), below(hash))
 }

@@ -2,7 +2,7 @@
 //! calls bypass the node that holds the agent's regular tunnel (`spec/shortcuts.md`).
 
 use super::choose::Loads;
-use super::endpoint::EndpointId;
+use super::key::RouteKey;
 use super::outliers::Rank;
 use super::routes::{Place, Routes, Upstream};
 use crate::basics::id::Boot;
@@ -13,7 +13,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// The shortcuts of each endpoint, each with the node that it bypasses.
-pub(super) type Shortcuts = SortedMap<EndpointId, Vec<(Place, Boot)>>;
+pub(super) type Shortcuts = SortedMap<RouteKey, Vec<(Place, Boot)>>;
 
 impl Routes {
     /// Registers the tunnel at `place` as a shortcut that bypasses the node `holder`, or
@@ -21,12 +21,7 @@ impl Routes {
     ///
     /// A shortcut is ignored if there are already too many. It then receives no calls, so its agent
     /// eventually closes it.
-    pub(crate) fn set_shortcut(
-        &mut self,
-        endpoint: EndpointId,
-        place: Place,
-        holder: Option<Boot>,
-    ) {
+    pub(crate) fn set_shortcut(&mut self, endpoint: RouteKey, place: Place, holder: Option<Boot>) {
         let table = Arc::make_mut(&mut self.shortcuts);
         let mut all = table.remove(&endpoint).unwrap_or_default();
         all.retain(|(other, _)| *other != place);
@@ -39,14 +34,14 @@ impl Routes {
 
     /// Returns the local tunnels that substitute for other nodes' upstreams of `endpoint`, each
     /// with the node that it bypasses.
-    pub(crate) fn substitutes(&self, endpoint: &EndpointId) -> &[(Place, Boot)] {
+    pub(crate) fn substitutes(&self, endpoint: &RouteKey) -> &[(Place, Boot)] {
         self.shortcuts.get(endpoint).map_or(&[], |all| all)
     }
 
     /// Returns a shortcut that bypasses the `chosen` node, or `None` to use the link to that node.
     pub(crate) fn choose_shortcut(
         &self,
-        endpoint: &EndpointId,
+        endpoint: &RouteKey,
         chosen: Upstream,
         loads: &Loads,
         rank: impl Fn(Place) -> Rank,

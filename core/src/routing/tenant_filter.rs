@@ -1,12 +1,9 @@
 //! Selects the endpoints of one tenant (`spec/scopes.md`).
 
 use super::EndpointId;
-use super::endpoint::TCP_PREFIX;
 use crate::basics::sorted_map::SortedMap;
-use alloc::format;
-use core::ops::Bound::{Excluded, Included};
 
-/// Selects the endpoints `NAME` and `NAME-*` of both protocols or, without a name, all endpoints.
+/// Selects the endpoints `NAME` and `NAME-*` or, without a name, all endpoints.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct TenantFilter<'a>(pub(crate) Option<&'a str>);
 
@@ -17,31 +14,23 @@ impl<'a> TenantFilter<'a> {
         self.0.is_none()
     }
 
-    /// Returns whether the endpoint with this routing key is selected.
-    pub(crate) fn includes(self, key: &EndpointId) -> bool {
-        self.0.is_none_or(|name| name == key.tenant_name())
+    /// Returns whether an endpoint is selected.
+    pub(crate) fn includes(self, id: &EndpointId) -> bool {
+        self.0.is_none_or(|name| name == id.tenant_name())
     }
 
-    /// Iterates in order over the selected entries of a map, without visiting the others.
-    pub(crate) fn entries<'m, V>(
+    /// Iterates in order over the selected entries of a map, without visiting the others. `keys`
+    /// returns the map's keys for an ID, in order.
+    pub(crate) fn entries<'m, K: Ord, V, const N: usize>(
         self,
-        map: &'m SortedMap<EndpointId, V>,
-    ) -> impl Iterator<Item = (&'m EndpointId, &'m V)> + use<'a, 'm, V> {
-        // `-` is the lowest character in an ID, and `.` is the next.
+        map: &'m SortedMap<K, V>,
+        keys: fn(&EndpointId) -> [K; N],
+    ) -> impl Iterator<Item = (&'m K, &'m V)> + use<'a, 'm, K, V, N> {
         let ranges = self.0.into_iter().flat_map(move |name| {
-            ["", TCP_PREFIX].map(|prefix| {
-                let (first, end) = (format!("{prefix}{name}"), format!("{prefix}{name}."));
-                map.range::<str, _>((Included(first.as_str()), Excluded(end.as_str())))
-            })
+            // `-` is the lowest character in an ID, and `.` is the next.
+            let [first, end] = ["", "."].map(|it| keys(&EndpointId([name, it].concat().into())));
+            first.into_iter().zip(end).map(|(first, end)| map.range(first..end))
         });
-        ranges.chain(self.is_all().then(|| map.range::<str, _>(..))).flatten()
-    }
-}
-
-impl EndpointId {
-    /// Returns the name of the tenant that owns this routing key, if such a tenant exists.
-    pub(crate) fn tenant_name(&self) -> &str {
-        let id = self.tcp_name().unwrap_or(self.as_str());
-        id.split_once('-').map_or(id, |(name, _)| name)
+        ranges.chain(self.is_all().then(|| map.range::<K, _>(..))).flatten()
     }
 }

@@ -30,7 +30,7 @@ use crate::protocols::resume::handshake::Secret;
 use crate::protocols::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, call};
 use crate::protocols::tunnel::node;
 use crate::protocols::ws;
-use crate::routing::{EndpointId, HEADER};
+use crate::routing::{EndpointId, HEADER, Protocol, RouteKey};
 use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::IpAddr;
@@ -117,8 +117,8 @@ impl Admission {
     }
 
     /// Returns the routing key of a registration that is refused because the node is draining.
-    pub(super) fn returning_agent(&self, head: &RequestHead) -> Option<EndpointId> {
-        self.draining.then(|| registered_endpoint(head))?.ok().map(|(_, key, _)| key)
+    pub(super) fn returning_agent(&self, head: &RequestHead) -> Option<RouteKey> {
+        self.draining.then(|| registered_endpoint(head))?.ok().map(|(key, _)| key)
     }
 
     /// Validates an agent's registration request. The token is checked separately.
@@ -128,7 +128,7 @@ impl Admission {
         port: Port,
         peer: IpAddr,
     ) -> Result<Admitted, Reason> {
-        let (endpoint, key, is_private) = registered_endpoint(&request.head)?;
+        let (key, is_private) = registered_endpoint(&request.head)?;
         if is_private && !self.settings.tokens.contains(&Port::Upstream) {
             return Err(Reason::InvalidEndpoint);
         }
@@ -137,7 +137,7 @@ impl Admission {
             node::push_boot(&mut answer.fields, self.settings.boot);
         }
         let shortcut = super::shortcuts::granted(&self.settings, &request.head.fields);
-        let shortcut = shortcut.filter(|_| key.tcp_name().is_none());
+        let shortcut = shortcut.filter(|_| key.protocol == Protocol::Http);
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
         }
@@ -155,14 +155,14 @@ impl Admission {
             introduction: Introduction::read(&request.head.fields),
             private: is_private,
             listener: Secret::read(&request.head.fields).map(Secret::digest),
-            protection: match (is_private, key.tcp_name()) {
+            protection: match (is_private, key.protocol) {
                 (true, _) => Protection::Exclusive,
-                (false, Some(_)) => Protection::Unstated,
-                (false, None) => Protection::read(&request.head.fields),
+                (false, Protocol::Tcp) => Protection::Unstated,
+                (false, Protocol::Http) => Protection::read(&request.head.fields),
             },
             wants_reports,
         };
-        Ok(Admitted { endpoint, key, answer, token: None, shortcut, origin })
+        Ok(Admitted { key, answer, token: None, shortcut, origin })
     }
 
     /// Returns whether the connection exceeds the connection limit or a quota.
@@ -249,33 +249,32 @@ impl Admission {
     }
 }
 
-/// Returns the endpoint ID and the routing key that a registration request names, and whether the
-/// path is that of a private TCP endpoint.
-fn registered_endpoint(head: &RequestHead) -> Result<(EndpointId, EndpointId, bool), Reason> {
+/// Returns the routing key that a registration request names, and whether the path is
+/// that of a private TCP endpoint.
+fn registered_endpoint(head: &RequestHead) -> Result<(RouteKey, bool), Reason> {
     let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
     let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
     let private = endpoint.strip_suffix(PRIVATE_SUFFIX.as_bytes());
     let tcp = private.or_else(|| endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes()));
-    let endpoint = public(EndpointId::parse(tcp.unwrap_or(endpoint))?)?;
-    let key = if tcp.is_some() { endpoint.tcp_key() } else { Some(endpoint.clone()) };
-    Ok((endpoint, key.ok_or(Reason::InvalidEndpoint)?, private.is_some()))
+    let protocol = if tcp.is_some() { Protocol::Tcp } else { Protocol::Http };
+    Ok((RouteKey::new(protocol, EndpointId::parse(tcp.unwrap_or(endpoint))?)?, private.is_some()))
 }
 
 /// Returns the endpoint of a call forwarded by another node. The endpoint header must appear
 /// exactly once, because the forwarding node adds it itself.
-pub(super) fn relayed_call(head: &RequestHead) -> Result<EndpointId, Reason> {
+pub(super) fn relayed_call(head: &RequestHead) -> Result<RouteKey, Reason> {
     let mut values = head.fields.all(HEADER);
     let endpoint = match (values.next(), values.next()) {
-        (Some(value), None) => EndpointId::parse(value)?,
+        (Some(value), None) => RouteKey::decode(EndpointId::parse(value)?),
         (Some(_), Some(_)) => return Err(Reason::InvalidEndpoint),
         // This call omits the header, so that a node that cannot check tickets rejects it.
         (None, _) if crate::protocols::resume::is_attempt(head) => {
-            EndpointId::parse(head.target())?.tcp_key().ok_or(Reason::InvalidEndpoint)?
+            RouteKey::new(Protocol::Tcp, EndpointId::parse(head.target())?)?
         }
         (None, _) => return Err(Reason::MissingEndpoint),
     };
     // Nodes of version 0.1.0 forward an HTTP request that names a TCP endpoint's routing key.
-    let is_match = endpoint.tcp_name().is_some() == call::is_request(head);
+    let is_match = (endpoint.protocol == Protocol::Tcp) == call::is_request(head);
     if is_match { Ok(endpoint) } else { Err(Reason::NotImplemented) }
 }
 

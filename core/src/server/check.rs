@@ -13,7 +13,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::proxy::answer::Reply;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, RouteKey};
 use crate::server::login::flow::{Binding, Outcome, Start};
 use crate::server::login::session::Session;
 use crate::server::login::site::Site;
@@ -30,7 +30,7 @@ pub(super) enum Check {
     /// Respond to the request with this serial number with whether this endpoint has an upstream.
     Online(u64, EndpointId),
     /// Reserve these quota units for a new tunnel of this endpoint.
-    TunnelQuota(EndpointId, Vec<Claim>),
+    TunnelQuota(RouteKey, Vec<Claim>),
     /// Verify this token for this port. The verification counts against the endpoint or address.
     Token(Port, Token, Option<Owner>),
     /// Compare the password of the request with this serial number with its hash.

@@ -27,7 +27,7 @@ use crate::protocols::tunnel::shortcut::ShortcutField;
 use crate::proxy::answer::Reply;
 use crate::proxy::call::{Call, Outcome, Placement, Remainder};
 use crate::proxy::traffic::Sample;
-use crate::routing::{AgentState, EndpointId, Place};
+use crate::routing::{AgentState, EndpointId, Place, RouteKey};
 use crate::server::snapshot::Snapshot;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
@@ -209,7 +209,7 @@ pub(super) enum Action {
     /// The agent at this target cannot reach its service. Prefer other targets for a while.
     Avoid(Place),
     /// The agent of this tunnel, which serves the endpoint, has reported another state.
-    AgentState(EndpointId, AgentState),
+    AgentState(RouteKey, AgentState),
     /// Something has happened to an agent that belongs in the history.
     History(Box<super::worker::history::Report>),
     /// Mark this target as congested by a large body, so that load balancing steers other calls
@@ -240,11 +240,11 @@ pub(super) enum Action {
     /// Relay a shortcut between an agent and another node.
     Shortcut(shortcuts::Action),
     /// The tunnel has started serving this endpoint, possibly as a substitute for another node.
-    Serves(EndpointId, Option<Boot>),
+    Serves(RouteKey, Option<Boot>),
     /// The tunnel no longer accepts calls for this endpoint.
-    Leaves(EndpointId, Reason),
+    Leaves(RouteKey, Reason),
     /// An agent has tried to register for this routing key, although the node is draining.
-    Returned(EndpointId),
+    Returned(RouteKey),
     /// The agent has not responded in time, so its tunnel may be dead.
     Silent,
     /// The agent has responded after its tunnel was suspected to be dead.
@@ -282,9 +282,7 @@ const _: () = assert!(size_of::<Action>() <= 128);
 /// An agent registration that has passed admission.
 #[derive(Debug)]
 pub(super) struct Admitted {
-    pub(super) endpoint: EndpointId,
-    /// The ID under which nodes route the endpoint, which differs for a TCP endpoint.
-    pub(super) key: EndpointId,
+    pub(super) key: RouteKey,
     /// The handshake response that opens the tunnel.
     pub(super) answer: ResponseHead,
     /// The agent's token and its permissions, if the port requires a token.

@@ -8,14 +8,14 @@ use crate::basics::varint;
 use crate::cluster::gossip::{self, directory::Op};
 use crate::cluster::records::Summary;
 use crate::protocols::protection::Protection;
-use crate::routing::{EndpointId, ShortKey};
+use crate::routing::{Protocol, RouteKey, ShortKey};
 use alloc::format;
 
 /// A change to one entry of a node's directory. `None` and `false` remove the entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum DirectoryEntry {
     /// The number of the node's tunnels for an endpoint, which gossip rounds down.
-    Route(EndpointId, u32),
+    Route(RouteKey, u32),
     /// How many of those tunnels are available, unless all are (`spec/routing.md`).
     Available(ShortKey, Option<u32>),
     /// The strongest protection among the agents of those tunnels (`spec/precedence.md`).
@@ -40,40 +40,45 @@ pub enum Support {
 impl DirectoryEntry {
     /// Returns the input that makes this change in the node's own directory.
     pub fn encode(self) -> gossip::Input {
-        let name = |text: &str| text.parse().expect("an entry's name is a valid endpoint ID");
+        let name = |parts: &[&str]| parts.concat().parse().expect("the name is a valid ID");
         let (endpoint, upstreams) = match self {
-            Self::Route(key, tunnels) => (key, tunnels),
-            Self::Available(key, count) => {
-                (key.with_prefix(AVAILABLE), count.map_or(0, |count| count.saturating_add(1)))
+            Self::Route(key, tunnels) => (key.encode().into_owned(), tunnels),
+            Self::Available(key, count) => (
+                name(&[AVAILABLE, key.0.as_str()]),
+                count.map_or(0, |count| count.saturating_add(1)),
+            ),
+            Self::Protection(key, level) => {
+                (name(&[PROTECTION, key.0.as_str()]), weight(&LEVELS, level))
             }
-            Self::Protection(key, level) => (key.with_prefix(PROTECTION), weight(&LEVELS, level)),
             Self::Records(Summary { sequence, digest }, is_set) => {
-                (name(&format!("{RECORDS}{sequence:016x}.{digest:016x}")), is_set.into())
+                (name(&[RECORDS, &format!("{sequence:016x}.{digest:016x}")]), is_set.into())
             }
-            Self::Support(support) => (name(SUPPORT), weight(&SUPPORTS, support)),
+            Self::Support(support) => (name(&[SUPPORT]), weight(&SUPPORTS, support)),
             Self::Revocation(revocation, is_set) => (revocation.entry(), is_set.into()),
         };
         gossip::Input::Serve { endpoint, upstreams }
     }
 
     /// Decodes a change in another node's directory. Returns `None` for an unknown reserved name.
-    pub fn decode(Op { endpoint: name, weight }: Op) -> Option<Self> {
-        let index = usize::from(weight).checked_sub(1);
-        Some(if name.is_public() || name.tcp_name().is_some() {
-            Self::Route(name, weight.into())
-        } else if let Some(key) = ShortKey::after_prefix(AVAILABLE, &name) {
+    pub fn decode(Op { endpoint, weight }: Op) -> Option<Self> {
+        let (key, index) = (RouteKey::decode(endpoint), usize::from(weight).checked_sub(1));
+        let name = key.id.as_str();
+        let after = |prefix| name.strip_prefix(prefix)?.parse().ok().map(ShortKey);
+        Some(if key.id.is_public() || key.protocol != Protocol::Http {
+            Self::Route(key, weight.into())
+        } else if let Some(key) = after(AVAILABLE) {
             Self::Available(key, u32::from(weight).checked_sub(1))
-        } else if let Some(key) = ShortKey::after_prefix(PROTECTION, &name) {
+        } else if let Some(key) = after(PROTECTION) {
             Self::Protection(key, index.and_then(|at| LEVELS.get(at).copied()))
-        } else if let Some(summary) = name.as_str().strip_prefix(RECORDS) {
+        } else if let Some(summary) = name.strip_prefix(RECORDS) {
             let (sequence, digest) = summary.split_once('.')?;
             let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
             let sequence = hex(sequence).filter(|sequence| *sequence < varint::END)?;
             Self::Records(Summary { sequence, digest: hex(digest)? }, weight > 0)
-        } else if name.as_str() == SUPPORT {
+        } else if name == SUPPORT {
             Self::Support(index.map(|at| SUPPORTS.get(at).copied().unwrap_or(Support::InUse)))
         } else {
-            Self::Revocation(Revocation::read(&name)?, weight > 0)
+            Self::Revocation(Revocation::read(&key.id)?, weight > 0)
         })
     }
 }
@@ -107,7 +112,7 @@ mod tests {
 
     #[test]
     fn entries_round_trip_through_their_released_encoding() {
-        let [http, tcp]: [EndpointId; 2] = ["a", "~tcp~a"].map(|key| key.parse().unwrap());
+        let [http, tcp]: [RouteKey; 2] = ["a", "~tcp~a"].map(|key| key.parse().unwrap());
         let protection = |level| Entry::Protection(ShortKey::of(&http), level);
         let (summary, records) =
             (Summary { sequence: 1, digest: 0xab }, "~records.0000000000000001.00000000000000ab");

@@ -24,7 +24,9 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::protection::{AccessReport, Protection};
 use crate::protocols::rpc::Word;
 use crate::proxy::error_page::ErrorPage;
-use crate::routing::{AgentState, Change, Ejection, EndpointId, Peers, Place, Routes, Tried};
+use crate::routing::{
+    AgentState, Ejection, EndpointId, Peers, Place, RouteChange, RouteKey, Routes, Tried,
+};
 use crate::server::login;
 use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
@@ -50,8 +52,7 @@ pub struct CallId {
 /// What an agent states about itself that matters to other agents of its endpoint.
 #[derive(Clone, Debug)]
 pub struct Declaration {
-    /// The endpoint's routing key.
-    pub(super) key: EndpointId,
+    pub(super) key: RouteKey,
     pub(super) protection: Protection,
     pub(super) instance: Option<u64>,
     /// Whether the agent has requested access reports.
@@ -64,7 +65,7 @@ pub struct PendingCall {
     /// The call's ID.
     pub call: CallId,
     /// The endpoint that the call is for.
-    pub endpoint: EndpointId,
+    pub endpoint: RouteKey,
     /// The target at which the previous attempt failed, if this is a retry.
     pub tried: Option<Tried>,
     /// The request head.
@@ -97,10 +98,10 @@ pub enum ToNode {
     /// A worker found no upstream for this call, and requests newer routes before failing it.
     FindUpstream(Box<PendingCall>),
     /// A local upstream was added or removed.
-    Changed(Change),
+    Changed(RouteChange),
     /// A shortcut was added or removed.
     Shortcut {
-        /// The endpoint that the shortcut serves.
+        /// The HTTP endpoint that the shortcut serves.
         endpoint: EndpointId,
         /// The tunnel that is used as a shortcut.
         place: Place,
@@ -112,7 +113,7 @@ pub enum ToNode {
     /// The agent of a local tunnel was paused or resumed, or the health of its service changed.
     AgentState {
         /// The endpoint that the tunnel serves.
-        endpoint: EndpointId,
+        endpoint: RouteKey,
         /// The tunnel.
         place: Place,
         /// The new state.
@@ -129,7 +130,7 @@ pub enum ToNode {
     /// Large bodies congest this target.
     Busy(Place),
     /// The endpoints of the idle tunnels that a worker has asked to move for [`ToWorker::Shed`].
-    AskedToMove(Vec<EndpointId>),
+    AskedToMove(Vec<RouteKey>),
     /// An overloaded worker requests permission to move agents. The control plane grants it with
     /// [`ToWorker::MoveAgents`], or does not respond.
     MoveAgents {
@@ -195,7 +196,7 @@ pub enum ToNode {
     /// The number of calls in flight when a worker started draining.
     Draining(u64),
     /// A draining worker has refused a registration for this routing key.
-    AgentReturned(EndpointId),
+    AgentReturned(RouteKey),
     /// No clients or forwarding nodes remain on this draining worker.
     Idle(WorkerId),
     /// The number of calls that a worker interrupted when it closed its connections for shutdown.

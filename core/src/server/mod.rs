@@ -46,7 +46,7 @@ pub(crate) mod worker;
 pub use crate::basics::counters::{ByReason, Statuses};
 pub use counts::Counts;
 #[doc(hidden)]
-pub use message::{CallId, PendingCall};
+pub use message::CallId;
 pub use node::Membership;
 pub use settings::{Rebalance, Settings};
 #[doc(hidden)]
@@ -55,6 +55,8 @@ pub use tally::{
 };
 
 pub use crate::compat::letter::Letter;
+#[doc(hidden)]
+pub use crate::compat::letter::PendingCall;
 pub use crate::compat::server::{Node, Worker};
 
 #[doc(hidden)]

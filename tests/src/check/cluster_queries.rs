@@ -8,8 +8,7 @@ use crate::run::{Instance, Run, parse_revocation};
 use crate::sometimes;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::internal::server::Node;
-use pico_core::routing::EndpointId;
+use pico_core::internal::server::{Node, RouteKey};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,9 +86,8 @@ fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> 
     // Compares the traffic in a row with the counters that invariant 22 checks.
     let check_requests = |row: &Value, endpoint: Option<&str>| {
         let all = nodes.iter().filter_map(|it| run.node(it)).flat_map(Node::endpoint_metrics);
-        let is_wanted = |id: &Option<EndpointId>| {
-            endpoint.is_none()
-                || id.as_ref().map(|id| id.tcp_name().unwrap_or(id.as_str())) == endpoint
+        let is_wanted = |key: &Option<RouteKey>| {
+            endpoint.is_none() || key.as_ref().map(|key| key.id.as_str()) == endpoint
         };
         let sum: u64 = all.filter(|(id, _)| is_wanted(id)).map(|(_, it)| it.requests()).sum();
         let is_in_window = run.world.now() < Instant::ZERO + TRAFFIC_WINDOW;

@@ -58,7 +58,9 @@ fn counted(run: &Run) -> BTreeMap<String, Sums> {
     let mut all = BTreeMap::<String, Sums>::new();
     let nodes = run.instances.of(Role::Node).filter_map(|instance| run.node(instance));
     for (endpoint, counts) in nodes.flat_map(pico_core::internal::server::Node::endpoint_metrics) {
-        let sums = all.entry(endpoint.map(|id| id.to_string()).unwrap_or_default()).or_default();
+        let sums = all
+            .entry(endpoint.map(|key| key.encode().to_string()).unwrap_or_default())
+            .or_default();
         sums.requests += counts.requests();
         sums.bytes_out += counts.bytes().1;
         for (code, count) in counts.codes() {

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::server::{Assembly, Message, Node, ToNode, Worker};
-use pico_core::routing::{Change, Place, Upstream};
+use pico_core::routing::Place;
 use pico_core::server::Settings;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -145,13 +145,10 @@ impl Server {
         match action {
             Action::Letter { to: Address::Node, letter } => {
                 if let Message::Node(ToNode::Changed(change)) = &letter {
-                    match change {
-                        Change::Put(_, Upstream { place, .. }) => {
-                            self.serving.extend(tunnel(*place));
-                        }
-                        Change::Remove(_, place) => {
-                            self.serving.retain(|conn| Some(*conn) != tunnel(*place));
-                        }
+                    if change.weight.is_some() {
+                        self.serving.extend(tunnel(change.place));
+                    } else {
+                        self.serving.retain(|conn| Some(*conn) != tunnel(change.place));
                     }
                 }
                 self.node.handle(now, Input::Letter(letter));

@@ -96,7 +96,7 @@ impl Node {
         while let Some(action) = self.worker.poll() {
             let Action::Letter { letter, .. } = action else { continue };
             if let Message::Node(ToNode::FindUpstream(call)) = letter {
-                calls.push((call.endpoint.to_string(), call.head));
+                calls.push((call.endpoint.encode().to_string(), call.head));
             } else if let Message::Driver(ToDriver::RedeemCode(request)) = letter
                 && let Action::Letter { letter, .. } = request.reply(login::redeem(&request))
             {

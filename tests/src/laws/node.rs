@@ -19,10 +19,10 @@ use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Po
 use pico_core::id::{AskId, Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{
-    Assembly, Message, Node as Machine, ToNode, ToVerifier, ToWorker,
+    Assembly, Message, Node as Machine, PendingCall, ToNode, ToVerifier, ToWorker,
 };
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
-use pico_core::server::{CallId, Membership, PendingCall, Settings};
+use pico_core::server::{CallId, Membership, Settings};
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -90,13 +90,13 @@ impl Node {
         let endpoint: EndpointId = name.parse().expect("a valid name");
         self.tunnels.push((endpoint.clone(), place));
         let upstream = Upstream { place, weight: 1 };
-        Self::message(ToNode::Changed(Change::Put(endpoint, upstream)))
+        Self::message(ToNode::Changed(Change::Put(endpoint, upstream).into()))
     }
 
     fn remove_tunnel(&mut self, which: usize) -> Option<Event<Self>> {
         let at = which.checked_rem(self.tunnels.len())?;
         let (endpoint, place) = self.tunnels.remove(at);
-        Some(Self::message(ToNode::Changed(Change::Remove(endpoint, place))))
+        Some(Self::message(ToNode::Changed(Change::Remove(endpoint, place).into())))
     }
 
     fn seek(&mut self, name: &'static str) -> Event<Self> {

@@ -19,12 +19,12 @@ use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::admin;
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::server::{
-    Assembly, Message, ToDriver, ToNode, ToVerifier, ToWorker, Worker as Machine,
+    Assembly, Message, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker, Worker as Machine,
 };
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
 use pico_core::rpc::{Role, Word};
 use pico_core::server::status;
-use pico_core::server::{CallId, PendingCall, Settings};
+use pico_core::server::{CallId, Settings};
 use pico_core::{Instant, Limits, Outbox, Reason, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -202,7 +202,7 @@ impl Worker {
         match letter {
             Message::Node(ToNode::FindUpstream(sought)) => self.sought.push(*sought),
             Message::Node(ToNode::AdminRequest(request)) => self.inquiries.push(request),
-            Message::Node(ToNode::Changed(change)) => self.routes.apply(&change),
+            Message::Node(ToNode::Changed(change)) => self.routes.apply(&change.into()),
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));
             }

@@ -25,10 +25,9 @@ fn tell(node: &mut Node, letter: Message) -> Vec<Action<Message>> {
 
 fn a_tunnel() -> Message {
     let place = Place::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
-    Message::Node(ToNode::Changed(Change::Put(
-        "web".parse().expect("a name"),
-        Upstream { place, weight: 1 },
-    )))
+    Message::Node(ToNode::Changed(
+        Change::Put("web".parse().expect("a name"), Upstream { place, weight: 1 }).into(),
+    ))
 }
 
 #[test]

@@ -50,7 +50,7 @@ impl Site {
     fn add(&mut self, endpoints: impl Iterator<Item = String>) {
         let upstream = Upstream { place: self.place(), weight: 1 };
         for endpoint in endpoints {
-            self.tell(ToNode::Changed(Change::Put(endpoint.parse().unwrap(), upstream)));
+            self.tell(ToNode::Changed(Change::Put(endpoint.parse().unwrap(), upstream).into()));
         }
         self.pass(Duration::ZERO);
     }
@@ -328,7 +328,7 @@ fn requests_for_unknown_endpoints_evict_no_real_statistics_or_traces() {
     let mut site = Site::new(&["a", "gone"]);
     site.fail("a", "real");
     let place = site.place();
-    site.tell(ToNode::Changed(Change::Remove("gone".parse().unwrap(), place)));
+    site.tell(ToNode::Changed(Change::Remove("gone".parse().unwrap(), place).into()));
     site.pass(10 * SECOND);
     site.send("gone", "offline");
     for number in 0..10_500 {

@@ -6,7 +6,7 @@ use pico_core::auth;
 use pico_core::event::AgentState;
 use pico_core::gossip::{Counts, Lag};
 use pico_core::id::Boot;
-use pico_core::internal::server::{AvoidedUpstreams, Details, HealthDetails};
+use pico_core::internal::server::{AvoidedUpstreams, Details, HealthDetails, Protocol, RouteKey};
 use pico_core::routing::{EndpointId, PeerHealth};
 use pico_core::rpc::Identity;
 use pico_core::server::status::{
@@ -273,22 +273,23 @@ object! {
     }
 }
 
-/// Returns the ID of the endpoint that has the routing key `key`.
+/// Returns the ID of the endpoint that has the encoded routing key `key`.
 fn name(key: &EndpointId) -> String {
-    key.tcp_name().unwrap_or(key.as_str()).into()
+    RouteKey::decode(key.clone()).id.to_string()
 }
 
 /// The address and the TCP endpoint of each fixed port.
 type Ports = [(SocketAddr, EndpointId)];
 
-/// Returns the addresses of the fixed ports that lead to the routing key `key`.
+/// Returns the addresses of the fixed ports that lead to the encoded routing key `key`.
 fn fixed_ports(key: &EndpointId, ports: &Ports) -> Vec<String> {
-    let own = ports.iter().filter(|(_, endpoint)| key.tcp_name() == Some(endpoint.as_str()));
+    let key = RouteKey::decode(key.clone());
+    let own = ports.iter().filter(|(_, id)| key.protocol == Protocol::Tcp && key.id == *id);
     own.map(|(address, _)| address.to_string()).collect()
 }
 
 fn protocol(key: &EndpointId) -> &'static str {
-    if key.tcp_name().is_some() { "tcp" } else { "http" }
+    RouteKey::decode(key.clone()).protocol.name()
 }
 
 /// Counts the avoided upstreams of `endpoint` at one node, or at all nodes.

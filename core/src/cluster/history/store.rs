@@ -286,7 +286,9 @@ impl Store {
         &self,
         tenant: TenantFilter<'_>,
     ) -> impl Iterator<Item = (&EndpointId, &Summary)> {
-        tenant.entries(&self.slots).map(|(endpoint, slot)| (endpoint, &slot.summary))
+        tenant
+            .entries(&self.slots, |id| [id.clone()])
+            .map(|(endpoint, slot)| (endpoint, &slot.summary))
     }
 
     /// Returns whether the changes that were made to an endpoint up to `time` have been written.

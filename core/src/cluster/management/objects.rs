@@ -3,7 +3,6 @@
 use super::Object;
 use crate::access::endpoints::keys::RuleKeys;
 use crate::cluster::records::Kind;
-use crate::routing::EndpointId;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -73,11 +72,6 @@ pub enum Scope {
 /// Returns the name of the tenant that owns an endpoint ID or pattern, if such a tenant exists.
 pub fn owner(endpoint: &str) -> &str {
     endpoint.split_once('-').map_or(endpoint, |(name, _)| name)
-}
-
-/// Returns the [`owner`] of the endpoint that has this routing key.
-pub(crate) fn owner_of_key(key: &EndpointId) -> &str {
-    owner(key.tcp_name().unwrap_or(key.as_str()))
 }
 
 /// Parses the name of a tenant. Without `-`, no pattern `NAME-*` matches another tenant's endpoint.

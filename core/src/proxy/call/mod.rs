@@ -26,7 +26,7 @@ use crate::basics::varint::wide;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{Reset, Word};
-use crate::routing::{EndpointId, Place, Tried};
+use crate::routing::{Place, RouteKey, Tried};
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -44,7 +44,7 @@ pub(crate) struct Call {
     /// The node that this call bypasses, if its target is a substitute for that node.
     holder: Option<Boot>,
     /// The endpoint and request head, kept while a retry is possible.
-    retry_request: Option<(EndpointId, RequestHead)>,
+    retry_request: Option<(RouteKey, RequestHead)>,
     /// The number of times that the call was retried because a target refused to start it.
     refusals: u8,
     /// Whether the call has already been retried after a failure other than a refusal.
@@ -103,7 +103,7 @@ pub(crate) enum Action {
     /// Choose a target that serves the endpoint, and report it with [`Call::on_routed`].
     Route {
         /// The requested endpoint.
-        endpoint: EndpointId,
+        endpoint: RouteKey,
         /// The previous failed attempt, if this is a retry.
         tried: Option<Tried>,
         /// The request head.
@@ -139,7 +139,7 @@ pub(crate) struct Placement {
     pub(crate) place: Place,
     /// The node that was chosen as the upstream, if `place` is a local substitute for that node.
     pub(crate) holder: Option<Boot>,
-    pub(crate) endpoint: EndpointId,
+    pub(crate) endpoint: RouteKey,
     pub(crate) head: RequestHead,
 }
 
@@ -210,7 +210,7 @@ impl Call {
     pub(crate) fn begin(
         &mut self,
         now: Instant,
-        endpoint: EndpointId,
+        endpoint: RouteKey,
         head: RequestHead,
         end: bool,
         out: &mut VecDeque<Action>,

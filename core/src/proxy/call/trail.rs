@@ -5,7 +5,7 @@ use crate::basics::id::Boot;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::traffic::{Attempt, Billing, Cause, Path, Sample, Trace};
-use crate::routing::{EndpointId, Place};
+use crate::routing::{Place, RouteKey};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -15,7 +15,7 @@ use core::time::Duration;
 #[derive(Debug, Default)]
 pub(crate) struct Trail {
     /// The routing key that the client asked for.
-    pub(crate) endpoint: Option<EndpointId>,
+    pub(crate) endpoint: Option<RouteKey>,
     pub(crate) path: Path,
     attempt: Option<Attempt>,
     /// The attempts before `attempt`.

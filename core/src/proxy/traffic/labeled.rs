@@ -2,7 +2,7 @@
 
 use super::{Counts, STEP_SECONDS};
 use crate::basics::sorted_map::SortedMap;
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
@@ -15,12 +15,12 @@ pub(super) struct Labeled {
     /// The maximum number of labels. 0 disables the metrics.
     pub(super) limit: usize,
     /// The last active step and the counters of each labeled endpoint.
-    endpoints: SortedMap<EndpointId, (u64, Box<Counts>)>,
+    endpoints: SortedMap<RouteKey, (u64, Box<Counts>)>,
     others: Box<Counts>,
 }
 
 impl Labeled {
-    pub(super) fn add(&mut self, endpoint: &EndpointId, step: u64, counts: &Counts) {
+    pub(super) fn add(&mut self, endpoint: &RouteKey, step: u64, counts: &Counts) {
         if self.endpoints.len() < self.limit || self.endpoints.contains_key(endpoint) {
             let (active, sum) = self.endpoints.entry(endpoint.clone()).or_default();
             *active = step;
@@ -36,7 +36,7 @@ impl Labeled {
     }
 
     /// Returns the counters by endpoint. `None` stands for the endpoints without a label.
-    pub(super) fn snapshot(&self) -> Vec<(Option<EndpointId>, Counts)> {
+    pub(super) fn snapshot(&self) -> Vec<(Option<RouteKey>, Counts)> {
         let own = self.endpoints.iter().map(|(id, (_, counts))| (Some(id.clone()), &**counts));
         let others = (self.limit > 0).then_some((None, &*self.others));
         own.chain(others).map(|(id, counts)| (id, counts.clone())).collect()

@@ -3,7 +3,7 @@
 use super::{Counts, Sample, Totals, Trace};
 use crate::basics::seed::fnv1a;
 use crate::basics::time::Instant;
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
@@ -30,7 +30,7 @@ pub struct Batch {
 /// The sum of the samples for one routing key, or of those without a key.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Reading {
-    pub(super) endpoint: Option<EndpointId>,
+    pub(super) endpoint: Option<RouteKey>,
     pub(super) routed: bool,
     /// The time of the first sample.
     pub(super) since: Instant,
@@ -44,7 +44,7 @@ pub(super) struct Reading {
 
 impl Batch {
     /// Iterates over the routing keys that have usage.
-    pub(crate) fn usage(&self) -> impl Iterator<Item = (&EndpointId, Totals)> {
+    pub(crate) fn usage(&self) -> impl Iterator<Item = (&RouteKey, Totals)> {
         let used = self.readings.iter().filter(|reading| reading.usage != Totals::default());
         used.filter_map(|reading| Some((reading.endpoint.as_ref()?, reading.usage)))
     }
@@ -66,7 +66,7 @@ impl Meter {
     /// Adds a sample. Returns the readings if the meter is now full.
     pub(crate) fn add(&mut self, now: Instant, mut sample: Sample) -> Option<Batch> {
         let endpoint = sample.endpoint.take();
-        let hash = endpoint.as_ref().map_or(0, |id| fnv1a(id.as_str().as_bytes()));
+        let hash = endpoint.as_ref().map_or(0, |key| fnv1a(key.id.as_str().as_bytes()));
         let is_same = |at: usize| self.readings.get(at).is_some_and(|one| one.endpoint == endpoint);
         let first = self.index.partition_point(|(other, _)| *other < hash);
         let same_hash = self.index.iter().skip(first).take_while(|(other, _)| *other == hash);

@@ -24,7 +24,7 @@ pub(crate) use totals::Billing;
 pub use totals::Totals;
 pub(crate) use traces::{Attempt, Path, Trace};
 
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use alloc::boxed::Box;
 use core::time::Duration;
 
@@ -33,7 +33,7 @@ use core::time::Duration;
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(crate) struct Sample {
     /// The routing key that the client asked for, which may name no endpoint.
-    pub(crate) endpoint: Option<EndpointId>,
+    pub(crate) endpoint: Option<RouteKey>,
     /// Whether the call was sent to an upstream, which proves that the endpoint exists.
     pub(crate) routed: bool,
     /// Whether this sample counts the request. Exactly one sample of each call does.

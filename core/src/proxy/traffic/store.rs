@@ -9,7 +9,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
-use crate::routing::{EndpointId, Routes, TenantFilter};
+use crate::routing::{RouteKey, Routes, TenantFilter};
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -19,7 +19,7 @@ use core::time::Duration;
 /// The time series and traces of a node. Only endpoints with recent traffic have an entry.
 #[derive(Debug, Default)]
 pub(crate) struct Store {
-    endpoints: SortedMap<EndpointId, Entry>,
+    endpoints: SortedMap<RouteKey, Entry>,
     /// The total size of the series in `endpoints`.
     series_bytes: usize,
     /// The sum for all known endpoints.
@@ -27,7 +27,7 @@ pub(crate) struct Store {
     /// The requests that named no known endpoint.
     unknown: Series,
     /// The endpoints that recently lost their last upstream: the newer and the older generation.
-    departed: [SortedSet<EndpointId>; 2],
+    departed: [SortedSet<RouteKey>; 2],
     /// When the traffic of each deleted tenant was erased, and whether a new tenant has its name.
     erased: SortedMap<String, (Instant, bool)>,
     labeled: Labeled,
@@ -35,7 +35,7 @@ pub(crate) struct Store {
     /// The seconds to add to the monotonic clock so that steps start with those of other nodes.
     phase: Option<u64>,
     /// When to expire old data next, and the endpoint after which to continue.
-    cleanup: Option<(Instant, Option<EndpointId>)>,
+    cleanup: Option<(Instant, Option<RouteKey>)>,
 }
 
 #[derive(Debug, Default)]
@@ -83,11 +83,11 @@ impl Store {
 
     /// Remembers an endpoint that has lost its last upstream, so that requests for it are not taken
     /// for requests for an invented name.
-    pub(crate) fn on_upstream_removed(&mut self, endpoint: &EndpointId, routes: &Routes) {
-        if !routes.get(endpoint).is_empty() {
+    pub(crate) fn on_upstream_removed(&mut self, endpoint: &RouteKey, routes: &Routes) {
+        if !routes.of(endpoint).is_empty() {
             return;
         }
-        if self.erased.get(endpoint.tenant_name()).is_some_and(|(_, is_reused)| !is_reused) {
+        if self.erased.get(endpoint.id.tenant_name()).is_some_and(|(_, is_reused)| !is_reused) {
             return self.remove(endpoint);
         }
         let [newer, older] = &mut self.departed;
@@ -100,29 +100,30 @@ impl Store {
     /// Forgets the traffic of a tenant that was deleted, or whose name `is_reused` by a new tenant.
     pub(crate) fn erase(&mut self, now: Instant, name: &str, is_reused: bool) {
         let tenant = TenantFilter(Some(name));
-        let owned: Vec<_> = tenant.entries(&self.endpoints).map(|(id, _)| id.clone()).collect();
+        let owned: Vec<_> =
+            tenant.entries(&self.endpoints, RouteKey::all).map(|(key, _)| key.clone()).collect();
         for endpoint in &owned {
             self.remove(endpoint);
         }
         for generation in &mut self.departed {
-            generation.retain(|id| !tenant.includes(id));
+            generation.retain(|key| !tenant.includes(&key.id));
         }
-        self.traces.erase(|id| tenant.includes(id));
+        self.traces.erase(|key| tenant.includes(&key.id));
         self.erased.insert(name.into(), (now, is_reused));
     }
 
-    fn remove(&mut self, endpoint: &EndpointId) {
+    fn remove(&mut self, endpoint: &RouteKey) {
         self.series_bytes -= self.endpoints.remove(endpoint).map_or(0, |it| it.series.size());
     }
 
     /// Returns whether a reading has traffic of a deleted tenant. Workers report with a delay, and
     /// the tenant's last calls end after the deletion.
     fn is_erased(&self, reading: &Reading, routes: &Routes) -> bool {
-        let Some(id) = &reading.endpoint else { return false };
-        self.erased.get(id.tenant_name()).is_some_and(|(at, is_reused)| {
+        let Some(key) = &reading.endpoint else { return false };
+        self.erased.get(key.id.tenant_name()).is_some_and(|(at, is_reused)| {
             reading.since <= *at
                 || reading.traces.iter().flatten().any(|trace| trace.began <= *at)
-                || !is_reused && reading.routed && routes.get(id).is_empty()
+                || !is_reused && reading.routed && routes.of(key).is_empty()
         })
     }
 
@@ -131,11 +132,11 @@ impl Store {
         let step = self.step(batch.at);
         let (mut total, mut unknown) = (Reading::default(), Counts::default());
         for mut reading in batch.readings {
-            let is_known = |id: &EndpointId| {
+            let is_known = |key: &RouteKey| {
                 reading.routed
-                    || !routes.get(id).is_empty()
-                    || self.endpoints.contains_key(id)
-                    || self.departed.iter().any(|generation| generation.contains(id))
+                    || !routes.of(key).is_empty()
+                    || self.endpoints.contains_key(key)
+                    || self.departed.iter().any(|generation| generation.contains(key))
             };
             let endpoint = reading.endpoint.clone().filter(is_known);
             let is_erased = self.is_erased(&reading, routes);
@@ -163,7 +164,7 @@ impl Store {
         self.cleanup.get_or_insert((now + CLEANUP_INTERVAL, None));
     }
 
-    fn add_to_endpoint(&mut self, endpoint: EndpointId, step: u64, reading: &Reading) {
+    fn add_to_endpoint(&mut self, endpoint: RouteKey, step: u64, reading: &Reading) {
         let count = self.endpoints.len();
         if count >= ENDPOINTS_MAX && !self.endpoints.contains_key(&endpoint) {
             return;
@@ -213,7 +214,7 @@ impl Store {
     }
 
     /// Returns the traffic of an endpoint in the current step and the `window` steps before it.
-    pub(crate) fn activity(&self, of: &EndpointId, now: Instant, window: u64) -> Activity {
+    pub(crate) fn activity(&self, of: &RouteKey, now: Instant, window: u64) -> Activity {
         self.endpoints.get(of).map(|it| it.activity(self.step(now), window)).unwrap_or_default()
     }
 
@@ -224,7 +225,8 @@ impl Store {
         now: Instant,
         window: u64,
     ) -> (Activity, BTreeMap<u8, Sparse>) {
-        let own = tenant.0.map(|_| Entry::sum(tenant.entries(&self.endpoints).map(|it| it.1)));
+        let entries = tenant.entries(&self.endpoints, RouteKey::all).map(|(_, entry)| entry);
+        let own = tenant.0.map(|_| Entry::sum(entries));
         let (sum, step) = (own.as_ref().unwrap_or(&self.total), self.step(now));
         (sum.activity(step, window), sum.steps_by_age(step))
     }
@@ -235,7 +237,7 @@ impl Store {
     }
 
     /// Returns the steps of an endpoint, by how many steps ago they were.
-    pub(crate) fn series(&self, of: &EndpointId, now: Instant) -> BTreeMap<u8, Sparse> {
+    pub(crate) fn series(&self, of: &RouteKey, now: Instant) -> BTreeMap<u8, Sparse> {
         self.endpoints.get(of).map(|it| it.steps_by_age(self.step(now))).unwrap_or_default()
     }
 
@@ -246,15 +248,15 @@ impl Store {
         now: Instant,
         window: u64,
         rank: Rank,
-    ) -> impl Iterator<Item = (u64, &EndpointId)> {
+    ) -> impl Iterator<Item = (u64, &RouteKey)> {
         let step = self.step(now);
-        let entries = tenant.entries(&self.endpoints);
+        let entries = tenant.entries(&self.endpoints, RouteKey::all);
         let active = entries.filter(move |(_, one)| one.active + window >= step || one.open > 0);
         active.map(move |(endpoint, entry)| (entry.estimate(step, rank), endpoint))
     }
 
     /// Returns the counters for the metrics by endpoint.
-    pub(crate) fn labeled(&self) -> Vec<(Option<EndpointId>, Counts)> {
+    pub(crate) fn labeled(&self) -> Vec<(Option<RouteKey>, Counts)> {
         self.labeled.snapshot()
     }
 

@@ -8,7 +8,7 @@ use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::routing::{EndpointId, Place};
+use crate::routing::{Place, RouteKey};
 use alloc::collections::VecDeque;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -21,7 +21,7 @@ use core::time::Duration;
 #[derive(Clone, Debug)]
 pub(crate) struct Trace {
     pub(crate) id: String,
-    pub(crate) endpoint: Option<EndpointId>,
+    pub(crate) endpoint: Option<RouteKey>,
     pub(crate) method: Option<String>,
     pub(crate) path: Path,
     pub(crate) client: Option<IpAddr>,
@@ -75,7 +75,7 @@ pub(super) struct Traces {
 }
 
 /// An endpoint or `None` for all unknown names, and whether the requests were rejected.
-type Key = (Option<EndpointId>, bool);
+type Key = (Option<RouteKey>, bool);
 
 impl Trace {
     /// Returns whether the request was refused or ended because of its client, and was not slow.
@@ -141,7 +141,7 @@ impl fmt::Debug for Path {
 
 impl Traces {
     /// Adds a trace of `endpoint`, which is `None` if the request named no known endpoint.
-    pub(super) fn add(&mut self, endpoint: Option<EndpointId>, trace: Trace) {
+    pub(super) fn add(&mut self, endpoint: Option<RouteKey>, trace: Trace) {
         let now = trace.ended;
         self.change((endpoint, trace.is_rejection()), |queue| queue.push_back(trace));
         if self.len > TRACES_MAX {
@@ -154,7 +154,7 @@ impl Traces {
     }
 
     /// Removes the traces of the endpoints that `is_erased` selects, including unknown names.
-    pub(super) fn erase(&mut self, is_erased: impl Fn(&EndpointId) -> bool) {
+    pub(super) fn erase(&mut self, is_erased: impl Fn(&RouteKey) -> bool) {
         let keys = self.queues.keys().filter(|(id, _)| id.as_ref().is_none_or(&is_erased));
         let is_kept = |trace: &Trace| !trace.endpoint.as_ref().is_some_and(&is_erased);
         for key in keys.cloned().collect::<Vec<_>>() {

@@ -7,7 +7,7 @@ use alloc::vec::Vec;
 /// An endpoint whose calls go to a random target of the best rank.
 struct Rig {
     outliers: Outliers,
-    endpoint: EndpointId,
+    endpoint: RouteKey,
     group: Vec<Upstream>,
     now: Instant,
     dice: Dice,

@@ -88,9 +88,9 @@ impl Admission {
         rule.check_client(self.settings.client(peer, &head.fields)).map_err(Refusal::ByRule)
     }
 
-    /// Returns whether a rule of the management API applies to the endpoint with this routing key.
-    pub(in crate::server) fn has_managed_rule(&self, key: &EndpointId) -> bool {
-        let id = key.tcp_name().unwrap_or(key.as_str());
+    /// Returns whether a rule of the management API applies to the endpoint.
+    pub(in crate::server) fn has_managed_rule(&self, endpoint: &EndpointId) -> bool {
+        let id = endpoint.as_str();
         self.snapshot.registry.rule(id).is_some() && self.snapshot.rules.in_file(id).is_none()
     }
 

@@ -7,7 +7,7 @@ use crate::protocols::http1::framing;
 use crate::protocols::http1::server::Request;
 use crate::protocols::resume::handshake::{self, PATH_SUFFIX};
 use crate::protocols::{tcp, ws};
-use crate::routing::{EndpointId, endpoint_by_authority};
+use crate::routing::{EndpointId, Protocol, RouteKey, endpoint_by_authority};
 use alloc::boxed::Box;
 use http::Method;
 
@@ -108,5 +108,5 @@ fn accept_websocket(request: &Request) -> Result<ResponseHead, Reason> {
 
 /// Rejects an ID that no TCP endpoint can have.
 fn valid(endpoint: EndpointId) -> Result<EndpointId, Reason> {
-    endpoint.tcp_key().map(|_| endpoint).ok_or(Reason::InvalidEndpoint)
+    RouteKey::new(Protocol::Tcp, endpoint).map(|key| key.id)
 }

@@ -17,7 +17,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::note::Note;
 use crate::proxy::call::{Call, Caller, Record, Response};
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use crate::server::connection::{Action, Admitted};
 use admission::Suspended;
 use alloc::boxed::Box;
@@ -81,7 +81,7 @@ impl Exchange {
     }
 
     /// Records the routing key and path of the request for the traffic statistics.
-    fn describe(&mut self, key: Option<EndpointId>, target: &[u8]) {
+    fn describe(&mut self, key: Option<RouteKey>, target: &[u8]) {
         if let Some(call) = &mut self.request.call {
             call.trail.endpoint = key;
             call.trail.path.set(target);

@@ -7,7 +7,7 @@ use super::{ClusterQuery, Context, Parameters, Refusal};
 use crate::basics::reason::Reason;
 use crate::cluster::history::Cause;
 use crate::cluster::history::view::{AgentFilter, OfflineFilter, View, Window};
-use crate::routing::{AgentState, EndpointId};
+use crate::routing::{AgentState, EndpointId, RouteKey};
 use crate::server::node::Node;
 use core::net::IpAddr;
 use core::time::Duration;
@@ -41,7 +41,7 @@ impl ClusterQuery for Endpoint {
     fn merge(&self, (): &mut (), (): ()) {}
 
     fn finish(&self, node: &Node, cx: &Context<'_>, (): ()) -> Result<impl Serialize, Refusal> {
-        cx.require(&self.0)?;
+        cx.require(&RouteKey::decode(self.0.clone()))?;
         Ok(history(node, cx)?.endpoint(cx.now, &self.0, self.1))
     }
 }

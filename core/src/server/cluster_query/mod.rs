@@ -23,7 +23,7 @@ use super::node::Node;
 use super::worker::Worker;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::routing::{EndpointId, TenantFilter};
+use crate::routing::{RouteKey, TenantFilter};
 use alloc::format;
 use core::fmt::Debug;
 use serde::Serialize;
@@ -87,8 +87,8 @@ impl<'a> Context<'a> {
     }
 
     /// Fails unless the query covers this endpoint, whether or not the endpoint exists.
-    pub(super) fn require(&self, key: &EndpointId) -> Result<(), Refusal> {
-        let Some(name) = self.tenant().0.filter(|_| !self.tenant().includes(key)) else {
+    pub(super) fn require(&self, key: &RouteKey) -> Result<(), Refusal> {
+        let Some(name) = self.tenant().0.filter(|_| !self.tenant().includes(&key.id)) else {
             return Ok(());
         };
         Err(Refusal::new(Reason::Forbidden, format!("this query covers only {name} and {name}-*")))

@@ -7,7 +7,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::directory::weight_of;
-use crate::routing::{Change, Place, Routes, Upstream};
+use crate::routing::{Place, RouteChange, Routes, Upstream};
 use crate::server::settings::Rebalance;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
@@ -86,19 +86,16 @@ impl Balance {
 
     /// Applies a route change to the routing table, and updates the upstream counts used for
     /// rebalancing.
-    pub(super) fn apply(&mut self, routes: &mut Routes, change: &Change) {
-        let (endpoint, place) = match change {
-            Change::Put(endpoint, upstream) => (endpoint, upstream.place),
-            Change::Remove(endpoint, place) => (endpoint, *place),
-        };
+    pub(super) fn apply(&mut self, routes: &mut Routes, change: &RouteChange) {
+        let (endpoint, place) = (&change.key, change.place);
         // Returns the weight of the upstream that the change affects, and the number of this node's
         // tunnels for the endpoint. Called before and after the change.
         let count = |routes: &Routes| {
-            let upstreams = routes.get(endpoint);
+            let upstreams = routes.of(endpoint);
             (weight(upstreams, place), local(upstreams))
         };
         let (before, own_before) = count(routes);
-        routes.apply(change);
+        routes.update(change);
         let (after, own_after) = count(routes);
         match place {
             Place::Tunnel { worker, .. } => {

@@ -11,7 +11,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::event::{Event, Events, StrandedCause};
-use crate::routing::{EndpointId, PeerHealth, Peers, Place, Routes, Upstream};
+use crate::routing::{EndpointId, PeerHealth, Peers, Place, RouteKey, Routes, Upstream};
 use crate::server::settings::Settings;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -20,9 +20,9 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 pub(super) struct Evacuation {
     /// The endpoints that have had a tunnel to this node during the drain.
-    endpoints: SortedMap<EndpointId, Peak>,
+    endpoints: SortedMap<RouteKey, Peak>,
     /// The endpoints that still depend on this node.
-    dependent: SortedSet<EndpointId>,
+    dependent: SortedSet<RouteKey>,
     /// The number of endpoints that have stopped depending on this node.
     moved: usize,
     /// The other nodes whose tunnels replace this node's.
@@ -32,7 +32,7 @@ pub(super) struct Evacuation {
     /// When `dependent` last changed or an endpoint gained a tunnel on another node.
     progress: Instant,
     /// How often the agents of each dependent endpoint have dialed this node since `progress`.
-    returns: SortedMap<EndpointId, u32>,
+    returns: SortedMap<RouteKey, u32>,
     /// The number of endpoints in `returns` whose agents seem to reach no other node.
     pinned: usize,
     /// The latest end of the wait.
@@ -47,7 +47,7 @@ pub(super) struct Evacuation {
 
 /// The agents that a draining node asks to move.
 pub(super) enum Move {
-    Endpoint(EndpointId),
+    Endpoint(RouteKey),
     /// All that have not been asked yet.
     Rest,
 }
@@ -65,7 +65,7 @@ impl Evacuation {
         let limit = now + settings.grace_period / 10 * 9;
         let mut evacuation = Self { progress: now, limit, ..Self::default() };
         evacuation.set_peers(now, routes, peers);
-        routes.iter().for_each(|(endpoint, _)| evacuation.update(now, routes, endpoint));
+        routes.entries().for_each(|(endpoint, _)| evacuation.update(now, routes, endpoint));
         evacuation.pacer = MovePacer::new(&evacuation.dependent);
         evacuation
     }
@@ -84,8 +84,8 @@ impl Evacuation {
     }
 
     /// Handles a change of an endpoint's routes.
-    pub(super) fn update(&mut self, now: Instant, routes: &Routes, endpoint: &EndpointId) {
-        let (upstreams, available) = (routes.get(endpoint), routes.availability(endpoint));
+    pub(super) fn update(&mut self, now: Instant, routes: &Routes, endpoint: &RouteKey) {
+        let (upstreams, available) = (routes.of(endpoint), routes.availability(endpoint));
         let here = local(upstreams);
         if here == 0 && !self.endpoints.contains_key(endpoint) {
             return;
@@ -113,24 +113,19 @@ impl Evacuation {
 
     /// Handles the removal of a local tunnel. For an endpoint with many agents, this is the only
     /// sign of most moves, because gossip rounds the numbers of tunnels.
-    pub(super) fn on_tunnel_closed(&mut self, now: Instant, endpoint: &EndpointId) {
+    pub(super) fn on_tunnel_closed(&mut self, now: Instant, endpoint: &RouteKey) {
         if self.dependent.contains(endpoint) {
             self.record_progress(now);
         }
     }
 
     /// Records that this node has refused an agent of `endpoint` that tried to register again.
-    pub(super) fn on_agent_returned(
-        &mut self,
-        now: Instant,
-        routes: &Routes,
-        endpoint: EndpointId,
-    ) {
+    pub(super) fn on_agent_returned(&mut self, now: Instant, routes: &Routes, endpoint: RouteKey) {
         if let Some(pacer) = &mut self.pacer {
             pacer.on_answer(now, &endpoint);
         }
         if self.dependent.contains(&endpoint) {
-            let enough = local(routes.get(&endpoint)).saturating_mul(RETURNS_MAX);
+            let enough = local(routes.of(&endpoint)).saturating_mul(RETURNS_MAX);
             let returns = self.returns.entry(endpoint).or_default();
             *returns = returns.saturating_add(1);
             self.pinned += usize::from(*returns == enough);
@@ -203,10 +198,7 @@ impl Evacuation {
     }
 
     fn examples(&self) -> Vec<EndpointId> {
-        let id = |key: &EndpointId| {
-            key.tcp_name().and_then(|id| id.parse().ok()).unwrap_or_else(|| key.clone())
-        };
-        self.dependent.iter().take(EXAMPLES_MAX).map(id).collect()
+        self.dependent.iter().take(EXAMPLES_MAX).map(|key| key.id.clone()).collect()
     }
 }
 

@@ -7,10 +7,10 @@ use super::Node;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
-use crate::routing::{AgentState, Ejection, EndpointId, Place, ShortKey, Upstream};
+use crate::routing::{AgentState, Ejection, Place, RouteKey, ShortKey, Upstream};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::details::HealthDetails;
-use crate::server::status::{NodePart, Query};
+use crate::server::status::{EndpointRow, NodePart, Query};
 use alloc::format;
 use alloc::string::String;
 use core::time::Duration;
@@ -21,7 +21,7 @@ pub(super) struct Health {
     unavailable: SortedMap<Place, AgentState>,
     /// When each ejection expires. A worker renews its ejections while it probes the target, but
     /// reports nothing once it has no more calls for the endpoint.
-    ejected: SortedMap<(EndpointId, Place), Instant>,
+    ejected: SortedMap<(RouteKey, Place), Instant>,
     /// When expired ejections were last removed.
     pruned: Option<Instant>,
     /// The total number of ejections.
@@ -30,13 +30,13 @@ pub(super) struct Health {
 
 impl Node {
     /// Handles a change of the state that an agent reports for the tunnel `place`.
-    pub(super) fn on_agent_state(&mut self, endpoint: EndpointId, place: Place, state: AgentState) {
+    pub(super) fn on_agent_state(&mut self, endpoint: RouteKey, place: Place, state: AgentState) {
         self.set_agent_state(&endpoint, place, state);
-        let upstream = self.target_name(place);
+        let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(place));
         self.events.push(Event::AgentStateChanged { endpoint, upstream, state });
     }
 
-    fn set_agent_state(&mut self, endpoint: &EndpointId, place: Place, state: AgentState) {
+    fn set_agent_state(&mut self, endpoint: &RouteKey, place: Place, state: AgentState) {
         let is_available = state == AgentState::Available;
         let before = if is_available {
             self.health.unavailable.remove(&place)
@@ -52,15 +52,15 @@ impl Node {
     }
 
     /// Forgets a target that no longer serves `endpoint`.
-    pub(super) fn forget_health(&mut self, endpoint: &EndpointId, place: Place) {
+    pub(super) fn forget_health(&mut self, endpoint: &RouteKey, place: Place) {
         self.set_agent_state(endpoint, place, AgentState::Available);
         self.health.ejected.remove(&(endpoint.clone(), place));
     }
 
     /// Updates this node's directory entry about the availability of its tunnels for `endpoint`.
-    pub(super) fn advertise_availability(&mut self, endpoint: &EndpointId) {
+    pub(super) fn advertise_availability(&mut self, endpoint: &RouteKey) {
         let available = self.routes.availability(endpoint);
-        let local = self.routes.get(endpoint).iter().filter(|one| !one.place.is_remote());
+        let local = self.routes.of(endpoint).iter().filter(|one| !one.place.is_remote());
         let is_complete = local.clone().all(|one| available.includes(one.place));
         let count: u32 = local.map(|one| available.tunnels(*one)).sum();
         let count = (!is_complete).then_some(count);
@@ -74,9 +74,9 @@ impl Node {
             self.health.pruned = Some(now);
             self.health.ejected.retain(|_, until| now < *until);
         }
-        let is_routed = self.routes.get(&endpoint).iter().any(|one| one.place == place)
+        let is_routed = self.routes.of(&endpoint).iter().any(|one| one.place == place)
             || self.routes.substitutes(&endpoint).iter().any(|(other, _)| *other == place);
-        let upstream = self.target_name(place);
+        let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(place));
         if let Some(cause) = cause.filter(|_| is_routed) {
             if self.health.ejected.insert(key, now + EJECTION_LIFETIME).is_none() {
                 self.health.ejections += 1;
@@ -92,9 +92,9 @@ impl Node {
         let (now, health) = (self.clock.now(), &self.health);
         let mut details = HealthDetails { ejections: health.ejections, ..HealthDetails::default() };
         if let NodePart::Endpoints(list) = part {
-            list.items.iter().for_each(|row| self.add_places(&row.endpoint, &mut details));
+            list.items.iter().for_each(|row| self.add_places(row, &mut details));
         } else if let NodePart::Endpoint(Some(report)) = part {
-            self.add_places(&report.row.endpoint, &mut details);
+            self.add_places(&report.row, &mut details);
         } else if matches!(query, Query::Metrics | Query::Tunnels(_)) {
             let id = |place: Place| match place {
                 Place::Tunnel { worker, conn } => Some((worker, conn.number())),
@@ -111,10 +111,11 @@ impl Node {
         Some(details)
     }
 
-    /// Counts the unavailable and the ejected upstreams of `endpoint` at each node.
-    fn add_places(&self, endpoint: &EndpointId, details: &mut HealthDetails) {
+    /// Counts the unavailable and the ejected upstreams of a row's endpoint at each node.
+    fn add_places(&self, row: &EndpointRow, details: &mut HealthDetails) {
+        let endpoint = &RouteKey::decode(row.endpoint.clone());
         let (now, available) = (self.clock.now(), self.routes.availability(endpoint));
-        for upstream @ &Upstream { place, weight } in self.routes.get(endpoint) {
+        for upstream @ &Upstream { place, weight } in self.routes.of(endpoint) {
             let tunnels = available.tunnels(*upstream);
             let until = self.health.ejected.get(&(endpoint.clone(), place));
             let ejected = if until.is_some_and(|until| now < *until) { tunnels } else { 0 };
@@ -124,7 +125,7 @@ impl Node {
                 Place::Node(boot) => self.peer(boot).map(|peer| &peer.id),
             };
             if let Some(node) = node {
-                let places = details.places.entry(endpoint.clone()).or_default();
+                let places = details.places.entry(row.endpoint.clone()).or_default();
                 let counts = places.entry(node.clone()).or_default();
                 counts.unavailable += u64::from(weight - tunnels);
                 counts.ejected += u64::from(ejected);

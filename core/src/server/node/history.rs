@@ -7,7 +7,7 @@ use crate::basics::wall::Wall;
 use crate::cluster::gossip::{Member, State};
 use crate::cluster::history::{Action, History, Input, PeerState};
 use crate::cluster::records::Kind;
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use crate::server::message::ToDriver;
 
 impl Node {
@@ -42,13 +42,12 @@ impl Node {
         }
     }
 
-    /// Reports whether an endpoint has a tunnel for either protocol, after a change of the route
+    /// Reports whether an endpoint has a tunnel for any protocol, after a change of the route
     /// for `key`.
-    pub(super) fn report_route(&mut self, key: &EndpointId) {
+    pub(super) fn report_route(&mut self, key: &RouteKey) {
         if self.history.is_some() {
-            let is_routed = |key: &EndpointId| !self.routes.get(key).is_empty();
-            let is_online = is_routed(key) || key.other_protocol().is_some_and(|it| is_routed(&it));
-            self.send_to_history(Input::Online(key.without_protocol(), is_online));
+            let is_online = RouteKey::all(&key.id).iter().any(|it| !self.routes.of(it).is_empty());
+            self.send_to_history(Input::Online(key.id.clone(), is_online));
         }
     }
 

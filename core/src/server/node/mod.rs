@@ -66,7 +66,7 @@ use crate::cluster::records;
 use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
 use crate::interface::note::Note;
-use crate::routing::{Change, Place, Routes, Upstream};
+use crate::routing::{Place, RouteChange, RouteKey, Routes};
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -240,6 +240,7 @@ impl Node {
             ToNode::Changed(change) => self.on_upstream(&change, Self::change),
             ToNode::Declared(place, declaration) => self.precedence.declare(place, declaration),
             ToNode::Shortcut { endpoint, place, holder } => {
+                let endpoint = RouteKey::http(endpoint);
                 self.forget_health(&endpoint, place);
                 self.routes.set_shortcut(endpoint.clone(), place, holder);
                 self.review_shortcut(&endpoint, place, holder.is_some());
@@ -419,11 +420,8 @@ impl Node {
     fn handle_entry(&mut self, node: Boot, entry: DirectoryEntry) {
         let place = Place::Node(node);
         match entry {
-            DirectoryEntry::Route(key, 0) => {
-                self.on_upstream(&Change::Remove(key, place), Self::change_elsewhere);
-            }
-            DirectoryEntry::Route(key, weight) => {
-                let change = Change::Put(key, Upstream { place, weight });
+            DirectoryEntry::Route(key, tunnels) => {
+                let change = RouteChange { key, place, weight: (tunnels > 0).then_some(tunnels) };
                 self.on_upstream(&change, Self::change_elsewhere);
             }
             DirectoryEntry::Available(key, count) => {

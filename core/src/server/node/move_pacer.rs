@@ -6,30 +6,30 @@
 
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use alloc::collections::VecDeque;
 use core::time::Duration;
 
 /// The endpoints whose agents have yet to be asked to move, and the unanswered requests.
 #[derive(Default, Debug)]
 pub(super) struct MovePacer {
-    waiting: SortedSet<EndpointId>,
-    asked: SortedSet<EndpointId>,
+    waiting: SortedSet<RouteKey>,
+    asked: SortedSet<RouteKey>,
     /// When each request stops occupying the window, oldest first.
-    timeouts: VecDeque<(Instant, EndpointId)>,
+    timeouts: VecDeque<(Instant, RouteKey)>,
     /// When each recent answer stops widening the window, oldest first.
     answers: VecDeque<Instant>,
 }
 
 impl MovePacer {
     /// Creates a pacer, unless all `endpoints` can be asked at once.
-    pub(super) fn new(endpoints: &SortedSet<EndpointId>) -> Option<Self> {
+    pub(super) fn new(endpoints: &SortedSet<RouteKey>) -> Option<Self> {
         (endpoints.len() > WINDOW_MIN)
             .then(|| Self { waiting: endpoints.clone(), ..Self::default() })
     }
 
     /// Records that an endpoint has moved, or that its agent has returned to this node.
-    pub(super) fn on_answer(&mut self, now: Instant, endpoint: &EndpointId) {
+    pub(super) fn on_answer(&mut self, now: Instant, endpoint: &RouteKey) {
         if self.asked.remove(endpoint) {
             self.answers.push_back(now + TARGET_DELAY);
         }
@@ -39,8 +39,8 @@ impl MovePacer {
     pub(super) fn next(
         &mut self,
         now: Instant,
-        dependent: &SortedSet<EndpointId>,
-    ) -> Option<EndpointId> {
+        dependent: &SortedSet<RouteKey>,
+    ) -> Option<RouteKey> {
         while self.answers.pop_front_if(|until| *until <= now).is_some() {}
         while let Some((_, endpoint)) = self.timeouts.pop_front_if(|(until, _)| *until <= now) {
             self.asked.remove(&endpoint);

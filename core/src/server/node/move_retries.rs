@@ -6,23 +6,23 @@
 use super::balance::MOVE_TIMEOUT;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use alloc::vec::Vec;
 
 /// The endpoints whose agents were recently asked to move, each with the time at which the request
 /// expires and the number of retries left.
 #[derive(Default, Debug)]
-pub(super) struct MoveRetries(SortedMap<EndpointId, (Instant, u8)>);
+pub(super) struct MoveRetries(SortedMap<RouteKey, (Instant, u8)>);
 
 impl MoveRetries {
     /// Records that an agent of each of these endpoints was asked to move.
-    pub(super) fn extend(&mut self, now: Instant, endpoints: Vec<EndpointId>) {
+    pub(super) fn extend(&mut self, now: Instant, endpoints: Vec<RouteKey>) {
         self.0.retain(|_, (until, _)| now < *until);
         self.0.extend(endpoints.into_iter().map(|one| (one, (now + MOVE_TIMEOUT, RETRIES_MAX))));
     }
 
     /// Returns `true` if a new tunnel of `endpoint` must be asked to move.
-    pub(super) fn take(&mut self, now: Instant, endpoint: &EndpointId) -> bool {
+    pub(super) fn take(&mut self, now: Instant, endpoint: &RouteKey) -> bool {
         let request = self.0.get_mut(endpoint).filter(|(until, left)| now < *until && *left > 0);
         request.map(|(_, left)| *left -= 1).is_some()
     }

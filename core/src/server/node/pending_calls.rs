@@ -8,7 +8,7 @@
 use super::Node;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::routing::{Change, EndpointId, Failure, Routes};
+use crate::routing::{Failure, RouteChange, RouteKey, Routes};
 use crate::server::message::{PendingCall, ToWorker};
 use crate::server::shares::Shares;
 use alloc::boxed::Box;
@@ -21,9 +21,9 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 pub(super) struct PendingCalls {
     calls: VecDeque<HeldCall>,
-    shares: Shares<Option<EndpointId>, CALLS_EACH>,
+    shares: Shares<Option<RouteKey>, CALLS_EACH>,
     /// Endpoints that recently lost their last upstream, and when.
-    gone: SortedMap<EndpointId, Instant>,
+    gone: SortedMap<RouteKey, Instant>,
     /// When expired entries were last removed from the map of endpoints that lost their last
     /// upstream.
     pruned: Option<Instant>,
@@ -38,7 +38,7 @@ struct HeldCall {
     call: Box<PendingCall>,
     /// The endpoint whose share the call uses. Endpoints that have not been served recently all use
     /// the share `None`, because a client can make up any number of names.
-    share: Option<EndpointId>,
+    share: Option<RouteKey>,
     /// Whether every known upstream has reported that it no longer serves the endpoint, and no
     /// upstream has been added since.
     all_stale: bool,
@@ -56,7 +56,7 @@ impl PendingCalls {
         let served = is_served(&call, routes);
         // Just after this process resumes from a suspension, a call may have failed even though the
         // other node is healthy, so try that node again.
-        let known = !routes.get(&call.endpoint).is_empty();
+        let known = !routes.of(&call.endpoint).is_empty();
         let again = known && self.catching_up.is_some() && call.tried.is_some();
         let all_stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
         if served && !again && !all_stale {
@@ -80,13 +80,13 @@ impl PendingCalls {
     }
 
     /// Handles a route change, which may add an upstream to an endpoint or remove its last one.
-    pub(super) fn changed(&mut self, now: Instant, change: &Change, routes: &Routes) {
-        let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
-        if let Change::Put(..) = change {
+    pub(super) fn changed(&mut self, now: Instant, change: &RouteChange, routes: &Routes) {
+        let endpoint = &change.key;
+        if change.weight.is_some() {
             let calls = self.calls.iter_mut().filter(|held| held.call.endpoint == *endpoint);
             calls.for_each(|held| held.all_stale = false);
         }
-        if !routes.get(endpoint).is_empty() {
+        if !routes.of(endpoint).is_empty() {
             self.gone.remove(endpoint);
         } else if self.gone.len() < GONE_MAX {
             self.gone.insert(endpoint.clone(), now);
@@ -166,7 +166,7 @@ impl Node {
 /// failed does not count, because gossip about its removal may still be in transit.
 fn is_served(call: &PendingCall, routes: &Routes) -> bool {
     let tried = call.tried.map(|tried| tried.place);
-    routes.get(&call.endpoint).iter().any(|upstream| Some(upstream.place) != tried)
+    routes.of(&call.endpoint).iter().any(|upstream| Some(upstream.place) != tried)
 }
 
 /// How long gossip about a new endpoint may take to arrive from another node.
@@ -188,7 +188,7 @@ mod tests {
     use super::*;
     use crate::basics::id::{Boot, ConnIds, Side, WorkerId};
     use crate::protocols::head::{Fields, RequestHead};
-    use crate::routing::{Place, Tried, Upstream};
+    use crate::routing::{Place, Tried};
     use crate::server::message::CallId;
     use http::Method;
 
@@ -196,7 +196,11 @@ mod tests {
     fn one_endpoint_cannot_fill_the_queue_of_pending_calls() {
         let (mut pending, routes) = (PendingCalls::default(), Routes::default());
         for name in ["greedy", "modest"] {
-            let left = Change::Remove(name.parse().unwrap(), Place::Node(Boot(1)));
+            let left = RouteChange {
+                key: name.parse().unwrap(),
+                place: Place::Node(Boot(1)),
+                weight: None,
+            };
             pending.changed(Instant::ZERO, &left, &routes);
         }
         let conn = ConnIds::new(Side::Accepted).issue();
@@ -221,11 +225,11 @@ mod tests {
     #[test]
     fn failed_call_waits_for_a_new_upstream() {
         for failure in [Failure::Stale, Failure::Lost, Failure::Unreached] {
-            let endpoint: EndpointId = "a".parse().unwrap();
+            let endpoint: RouteKey = "a".parse().unwrap();
             let [first, second] = [1, 2].map(|boot| Place::Node(Boot(boot)));
-            let serves = |place| Change::Put(endpoint.clone(), Upstream { place, weight: 1 });
+            let serves = |place| RouteChange { key: endpoint.clone(), place, weight: Some(1) };
             let (mut pending, mut routes) = (PendingCalls::default(), Routes::default());
-            routes.apply(&serves(first));
+            routes.update(&serves(first));
             let conn = ConnIds::new(Side::Accepted).issue();
             let call = PendingCall {
                 call: CallId { worker: WorkerId(0), conn, serial: 1 },
@@ -236,7 +240,7 @@ mod tests {
             };
             // If the worker has tried all known upstreams, only a new upstream releases the call.
             let (mut waits, mut both) = (PendingCalls::default(), routes.clone());
-            both.apply(&serves(second));
+            both.update(&serves(second));
             let held = waits.hold(Instant::ZERO, Box::new(call.clone()), &both).is_ok();
             assert_eq!(held, failure == Failure::Stale);
             assert_eq!(waits.take_ready(Instant::ZERO, &both).len(), 0);
@@ -249,12 +253,12 @@ mod tests {
             assert_eq!(pending.take_ready(Instant::ZERO, &routes).len(), 0);
             let patience = if failure == Failure::Stale { RECONNECT_WINDOW } else { GOSSIP_DELAY };
             assert_eq!(pending.deadline(), Some(Instant::ZERO + patience));
-            let leaves = Change::Remove(endpoint.clone(), first);
-            routes.apply(&leaves);
+            let leaves = RouteChange { weight: None, ..serves(first) };
+            routes.update(&leaves);
             pending.changed(Instant::ZERO, &leaves, &routes);
             assert_eq!(pending.deadline(), Some(Instant::ZERO + RECONNECT_WINDOW));
             let comes = serves(if failure == Failure::Stale { first } else { second });
-            routes.apply(&comes);
+            routes.update(&comes);
             pending.changed(Instant::ZERO, &comes, &routes);
             assert_eq!(pending.take_ready(Instant::ZERO, &routes).len(), 1);
         }

@@ -8,7 +8,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::interface::host::Port;
 use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
-use crate::routing::{Change, EndpointId, Place, Routes, ShortKey, Upstream};
+use crate::routing::{EndpointId, Place, Protocol, RouteChange, RouteKey, Routes, ShortKey};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Declaration, ToWorker};
 use alloc::vec::Vec;
@@ -19,14 +19,14 @@ pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
     tunnels: SortedMap<Place, (Declaration, Option<AccessReport>)>,
     /// The routing keys for which `tunnels` has an upstream.
-    keys: SortedSet<EndpointId>,
+    keys: SortedSet<RouteKey>,
     /// The directory entries of the other nodes.
     nodes: SortedMap<(ShortKey, Boot), Protection>,
     /// The long routing keys that have targets, by the digests that replace them in entries.
-    long_keys: SortedMap<ShortKey, EndpointId>,
+    long_keys: SortedMap<ShortKey, RouteKey>,
     /// This node's directory entries.
-    advertised: SortedMap<EndpointId, Protection>,
-    standby: SortedMap<EndpointId, SortedMap<Place, Target>>,
+    advertised: SortedMap<RouteKey, Protection>,
+    standby: SortedMap<RouteKey, SortedMap<Place, Target>>,
 }
 
 /// What a place is in the routes.
@@ -43,11 +43,11 @@ impl Precedence {
         self.tunnels.insert(place, (declaration, None));
     }
 
-    pub(super) fn is_standby(&self, key: &EndpointId, place: Place) -> bool {
+    pub(super) fn is_standby(&self, key: &RouteKey, place: Place) -> bool {
         self.standby.get(key).is_some_and(|all| all.contains_key(&place))
     }
 
-    fn end_standby(&mut self, key: &EndpointId, place: Place) {
+    fn end_standby(&mut self, key: &RouteKey, place: Place) {
         if let Some(all) = self.standby.get_mut(key) {
             all.remove(&place);
             if all.is_empty() {
@@ -56,7 +56,7 @@ impl Precedence {
         }
     }
 
-    fn protection(&self, key: &EndpointId, place: Place) -> Protection {
+    fn protection(&self, key: &RouteKey, place: Place) -> Protection {
         let stated = match place {
             Place::Tunnel { .. } => self.tunnels.get(&place).map(|(agent, _)| agent.protection),
             Place::Node(boot) => self.nodes.get(&(ShortKey::of(key), boot)).copied(),
@@ -67,24 +67,24 @@ impl Precedence {
     /// Returns `true` if two different agents already serve through this node with the same
     /// protection as the tunnel `place`. That tunnel then changes nothing for the others, which
     /// saves an endpoint with thousands of agents a review of all tunnels for each one.
-    fn is_replica(&self, key: &EndpointId, place: Place, routes: &Routes) -> bool {
+    fn is_replica(&self, key: &RouteKey, place: Place, routes: &Routes) -> bool {
         let Some((this, _)) = self.tunnels.get(&place) else { return false };
-        let others = routes.get(key).iter().filter(|it| it.place != place);
+        let others = routes.of(key).iter().filter(|it| it.place != place);
         let agents = others.filter_map(|it| self.tunnels.get(&it.place)).map(|(agent, _)| agent);
         let mut peers = agents.filter(|agent| agent.protection == this.protection);
         peers.next().is_some_and(|first| peers.any(|agent| agent.instance != first.instance))
     }
 
     /// Returns all targets of an endpoint: those on standby, followed by those in the routes.
-    fn targets(&self, key: &EndpointId, routes: &Routes) -> Vec<(Place, Target)> {
+    fn targets(&self, key: &RouteKey, routes: &Routes) -> Vec<(Place, Target)> {
         let standby = self.standby.get(key).into_iter().flatten().map(|(at, it)| (*at, *it));
-        let upstreams = routes.get(key).iter().map(|it| (it.place, Target::Upstream(it.weight)));
+        let upstreams = routes.of(key).iter().map(|it| (it.place, Target::Upstream(it.weight)));
         let shortcuts = routes.substitutes(key).iter().map(|it| (it.0, Target::Shortcut(it.1)));
         standby.chain(upstreams).chain(shortcuts).collect()
     }
 
     /// Returns the part of a report that describes the other agents of an endpoint.
-    fn other_agents(&self, key: &EndpointId, upstreams: &[Place]) -> AccessReport {
+    fn other_agents(&self, key: &RouteKey, upstreams: &[Place]) -> AccessReport {
         let key = ShortKey::of(key);
         let entries = self.nodes.range((key.clone(), Boot(0))..=(key, Boot(u64::MAX)));
         let mut nodes: SortedSet<_> = entries.map(|((_, boot), _)| *boot).collect();
@@ -105,11 +105,11 @@ impl Precedence {
 
 impl Node {
     /// Handles the addition or removal of an upstream, which `apply` makes in the routes.
-    pub(super) fn on_upstream(&mut self, change: &Change, apply: fn(&mut Self, &Change)) {
-        let (Change::Put(key, Upstream { place, .. }) | Change::Remove(key, place)) = change;
+    pub(super) fn on_upstream(&mut self, change: &RouteChange, apply: fn(&mut Self, &RouteChange)) {
+        let RouteChange { key, place, weight } = change;
         self.precedence.end_standby(key, *place);
         let is_replica = self.precedence.is_replica(key, *place, &self.routes);
-        if let Change::Remove(..) = change {
+        if weight.is_none() {
             self.precedence.tunnels.remove(place);
         }
         apply(self, change);
@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// Reviews an endpoint after one of its shortcuts has opened or closed.
-    pub(super) fn review_shortcut(&mut self, key: &EndpointId, place: Place, is_open: bool) {
+    pub(super) fn review_shortcut(&mut self, key: &RouteKey, place: Place, is_open: bool) {
         if !is_open {
             self.precedence.end_standby(key, place);
             self.precedence.tunnels.remove(&place);
@@ -141,8 +141,8 @@ impl Node {
             Some(protection) => self.precedence.nodes.insert((key.clone(), node), protection),
             None => self.precedence.nodes.remove(&(key.clone(), node)),
         };
-        let key = self.precedence.long_keys.get(key).unwrap_or(&key.0).clone();
-        self.review_precedence(&key);
+        let long = self.precedence.long_keys.get(key).cloned();
+        self.review_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0.clone())));
     }
 
     /// Updates the agents' reports after the endpoint rules have changed.
@@ -157,9 +157,10 @@ impl Node {
     pub(super) fn review_endpoints_of(&mut self, rule: &str) {
         let prefix = rule.strip_suffix('*');
         let Ok(id) = prefix.unwrap_or(rule).parse::<EndpointId>() else { return };
-        for first in id.tcp_key().into_iter().chain([id]) {
+        for first in RouteKey::all(&id).into_iter().rev() {
             let keys = self.precedence.keys.range(first.clone()..).take_while(|key| {
-                **key == first || prefix.is_some() && key.as_str().starts_with(first.as_str())
+                let has_prefix = prefix.is_some() && key.id.as_str().starts_with(id.as_str());
+                key.protocol == first.protocol && (key.id == id || has_prefix)
             });
             for key in keys.cloned().collect::<Vec<_>>() {
                 self.review_precedence(&key);
@@ -169,12 +170,12 @@ impl Node {
 
     /// Moves an endpoint's targets to or from standby. Workers receive the routes only afterward,
     /// so they never see a new target that has to yield.
-    fn review_precedence(&mut self, key: &EndpointId) {
+    fn review_precedence(&mut self, key: &RouteKey) {
         let targets = self.precedence.targets(key, &self.routes);
         let shortened = ShortKey::of(key);
         if targets.is_empty() {
             self.precedence.long_keys.remove(&shortened);
-        } else if shortened.0 != *key {
+        } else if shortened.0 != *key.encode() {
             self.precedence.long_keys.insert(shortened, key.clone());
         }
         let upstreams = targets.iter().filter(|(_, it)| matches!(it, Target::Upstream(_)));
@@ -205,15 +206,16 @@ impl Node {
         }
     }
 
-    fn set_standby(&mut self, key: &EndpointId, place: Place, target: Target, standby: bool) {
+    fn set_standby(&mut self, key: &RouteKey, place: Place, target: Target, standby: bool) {
         if standby {
             self.precedence.standby.entry(key.clone()).or_default().insert(place, target);
         } else {
             self.precedence.end_standby(key, place);
         }
         let change = match target {
-            Target::Upstream(_) if standby => Change::Remove(key.clone(), place),
-            Target::Upstream(weight) => Change::Put(key.clone(), Upstream { place, weight }),
+            Target::Upstream(weight) => {
+                RouteChange { key: key.clone(), place, weight: (!standby).then_some(weight) }
+            }
             Target::Shortcut(holder) => {
                 self.changed = true;
                 return self.routes.set_shortcut(key.clone(), place, (!standby).then_some(holder));
@@ -226,7 +228,7 @@ impl Node {
         }
     }
 
-    fn advertise_protection(&mut self, key: &EndpointId, upstreams: &[Place], best: Protection) {
+    fn advertise_protection(&mut self, key: &RouteKey, upstreams: &[Place], best: Protection) {
         let entry = |place: &Place| match self.precedence.protection(key, *place) {
             protection @ (Protection::Password | Protection::Exclusive) => Some(protection),
             protection @ (Protection::Yield | Protection::Unstated) => {
@@ -245,7 +247,7 @@ impl Node {
     }
 
     /// Completes `report` for each of the `upstreams`, and sends it if it has changed.
-    fn report_access(&mut self, key: &EndpointId, upstreams: &[Place], mut report: AccessReport) {
+    fn report_access(&mut self, key: &RouteKey, upstreams: &[Place], mut report: AccessReport) {
         report.restrictions = self.restrictions(key);
         for &place in upstreams {
             report.standby = self.precedence.is_standby(key, place);
@@ -261,14 +263,14 @@ impl Node {
     }
 
     /// Returns the restrictions that this node enforces on every way to an endpoint.
-    fn restrictions(&self, key: &EndpointId) -> Vec<Restriction> {
-        let (id, is_tcp) = (key.without_protocol(), key.tcp_name().is_some());
-        let rule = self.snapshot.rules.of(&id);
-        let passes_through = self.snapshot.rules.passes_through(&id);
+    fn restrictions(&self, key: &RouteKey) -> Vec<Restriction> {
+        let (id, is_tcp) = (&key.id, key.protocol == Protocol::Tcp);
+        let rule = self.snapshot.rules.of(id);
+        let passes_through = self.snapshot.rules.passes_through(id);
         let is_blocked = if is_tcp { rule.is_some_and(Rule::needs_http) } else { passes_through };
         let needs_token = self.settings.tokens.contains(&Port::Proxy)
             && rule.is_none_or(|rule| rule.authentication == Authentication::Token);
-        let has_port = || self.options.fixed_ports.iter().any(|(_, other)| *other == id);
+        let has_port = || self.options.fixed_ports.iter().any(|(_, other)| other == id);
         let needs_certificate =
             self.options.proxy_requires_certificate && !(is_tcp && (passes_through || has_port()));
         let of_port = [

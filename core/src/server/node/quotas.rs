@@ -7,9 +7,9 @@ use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling, Usa
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::cluster::management::{Registry, owner_of_key};
+use crate::cluster::management::Registry;
 use crate::interface::host::Action;
-use crate::routing::{Change, EndpointId, Place, Routes};
+use crate::routing::{Place, RouteChange, RouteKey, Routes};
 use crate::server::message::{Message, ToWorker};
 use crate::server::settings::Settings;
 use alloc::collections::VecDeque;
@@ -36,7 +36,7 @@ type Holder = (WorkerId, ConnId);
 /// the same endpoint turn out to be dead.
 #[derive(Debug)]
 struct PendingClaim {
-    endpoint: EndpointId,
+    endpoint: RouteKey,
     who: Holder,
     claims: Vec<Claim>,
     /// The deadline for the older tunnels to answer a ping.
@@ -59,13 +59,13 @@ impl Quotas {
     /// Grants or refuses a connection's request to reserve quota. A tunnel has a routing `key`.
     fn claim(
         &mut self,
-        (who, key): (Holder, Option<&EndpointId>),
+        (who, key): (Holder, Option<&RouteKey>),
         claims: Vec<Claim>,
         routes: &Routes,
         registry: &Registry,
     ) -> Result<(), Exceeded> {
         let Some((key, limits)) =
-            key.zip(key.and_then(|it| registry.tunnel_limits(owner_of_key(it))))
+            key.zip(key.and_then(|it| registry.tunnel_limits(it.id.tenant_name())))
         else {
             return self.holdings.claim(who, claims, &self.settings.quotas);
         };
@@ -76,12 +76,12 @@ impl Quotas {
         Ok(())
     }
 
-    pub(super) fn on_route(&mut self, change: &Change) {
+    pub(super) fn on_route(&mut self, change: &RouteChange) {
         self.tenants.iter_mut().for_each(|it| it.on_route(change));
     }
 
     /// Decides on a refused tunnel again once the endpoint's older tunnels have been pinged.
-    fn defer(&mut self, now: Instant, endpoint: EndpointId, who: Holder, claims: Vec<Claim>) {
+    fn defer(&mut self, now: Instant, endpoint: RouteKey, who: Holder, claims: Vec<Claim>) {
         self.pending.push_back(PendingClaim { endpoint, who, claims, until: now + PING_TIMEOUT });
     }
 
@@ -109,7 +109,7 @@ impl Quotas {
     ) -> Vec<Action<Message>> {
         let mut rulings = Vec::new();
         for pending in core::mem::take(&mut self.pending) {
-            let places = routes.get(&pending.endpoint).iter().map(|upstream| upstream.place);
+            let places = routes.of(&pending.endpoint).iter().map(|upstream| upstream.place);
             let silent = places.filter(|place| suspected.contains(place));
             let silent = silent.filter_map(|place| match place {
                 Place::Tunnel { worker, conn } => Some((worker, conn)),
@@ -157,6 +157,7 @@ impl Node {
                 }
             }
             Usage::Claimed(worker, conn, endpoint, claims) => {
+                let endpoint = endpoint.map(RouteKey::decode);
                 let (who, registry) =
                     (((worker, conn), endpoint.as_ref()), &self.snapshot.registry);
                 let ruling = self.quotas.claim(who, claims.clone(), &self.routes, registry);

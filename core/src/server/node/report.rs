@@ -5,7 +5,7 @@ use crate::basics::id::Boot;
 use crate::basics::varint::wide;
 use crate::cluster::gossip::{NOTE_PROGRAM, State, View};
 use crate::proxy::traffic::{Counts, Store};
-use crate::routing::{EndpointId, Peer, PeerHealth, Place, TenantFilter, Upstream};
+use crate::routing::{Peer, PeerHealth, Place, RouteKey, TenantFilter};
 use crate::server::cluster_query::overview::Health;
 use crate::server::status::details::Details;
 use crate::server::status::{
@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 impl Node {
     /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond
     /// the limit.
-    pub fn endpoint_metrics(&self) -> Vec<(Option<EndpointId>, Counts)> {
+    pub fn endpoint_metrics(&self) -> Vec<(Option<RouteKey>, Counts)> {
         self.traffic.labeled()
     }
 
@@ -34,9 +34,10 @@ impl Node {
             Query::Gossip => NodePart::Gossip(Box::new(self.numbers())),
             Query::Nodes(paging) => NodePart::Nodes(self.nodes(paging)),
             Query::Endpoints(paging) => NodePart::Endpoints(self.endpoints(paging, tenant)),
-            Query::Endpoint(endpoint) => NodePart::Endpoint(
-                self.endpoint(endpoint).or_else(|| self.endpoint(&endpoint.tcp_key()?)),
-            ),
+            Query::Endpoint(id) => {
+                let mut keys = [RouteKey::decode(id.clone())].into_iter().chain(RouteKey::all(id));
+                NodePart::Endpoint(keys.find_map(|key| self.endpoint(&key)))
+            }
             Query::Revocations(paging) => NodePart::Revocations(self.revocations.page(paging)),
             Query::Tunnels(_) | Query::Revoke(_) => NodePart::Nothing,
         };
@@ -170,45 +171,39 @@ impl Node {
 
     /// Returns the number of selected endpoints that have an upstream.
     pub(in crate::server) fn count_endpoints(&self, tenant: TenantFilter<'_>) -> usize {
-        let selected = self.routes.iter().filter(|(id, _)| tenant.includes(id));
+        let selected = self.routes.entries().filter(|(key, _)| tenant.includes(&key.id));
         if tenant.is_all() { self.routes.len() } else { selected.count() }
     }
 
     fn endpoints(&self, paging: &Paging, tenant: TenantFilter<'_>) -> Listing<EndpointRow> {
         let after = paging.after.as_deref().and_then(|after| after.parse().ok());
-        let row = |(endpoint, upstreams)| self.row(endpoint, upstreams).0;
+        let row = |key| self.row(key).0;
         let cursor = |row: &EndpointRow| row.endpoint.to_string();
         if tenant.is_all() {
-            let rows = self.routes.after(after.as_ref()).map(row);
+            let rows = self.routes.entries_after(after.as_ref()).map(|(key, _)| row(key));
             return listing(self.routes.len(), rows, paging.limit, cursor);
         }
         // Sorting a tenant's endpoints is much cheaper than visiting all endpoints in order.
-        let mut own: Vec<_> = self.routes.iter().filter(|(id, _)| tenant.includes(id)).collect();
-        own.sort_unstable_by_key(|(id, _)| *id);
-        let behind = own.iter().copied().filter(|(id, _)| Some(*id) > after.as_ref());
+        let all = self.routes.entries().map(|(key, _)| key);
+        let mut own: Vec<_> = all.filter(|key| tenant.includes(&key.id)).collect();
+        own.sort_unstable();
+        let behind = own.iter().copied().filter(|key| Some(*key) > after.as_ref());
         listing(own.len(), behind.map(row), paging.limit, cursor)
     }
 
-    fn endpoint(&self, endpoint: &EndpointId) -> Option<EndpointReport> {
-        let upstreams = self.routes.get(endpoint);
-        if upstreams.is_empty() {
-            return None;
-        }
-        let (row, mut places) = self.row(endpoint, upstreams);
+    fn endpoint(&self, endpoint: &RouteKey) -> Option<EndpointReport> {
+        self.routes.of(endpoint).first()?;
+        let (row, mut places) = self.row(endpoint);
         places.truncate(PLACES_SHOWN);
         Some(EndpointReport { row, places })
     }
 
     /// Summarizes the nodes that serve an endpoint: this node first, then the others sorted by
     /// name.
-    pub(in crate::server) fn row(
-        &self,
-        endpoint: &EndpointId,
-        upstreams: &[Upstream],
-    ) -> (EndpointRow, Vec<PlaceRow>) {
+    pub(in crate::server) fn row(&self, endpoint: &RouteKey) -> (EndpointRow, Vec<PlaceRow>) {
         let mut places: Vec<PlaceRow> = Vec::new();
         let mut here = 0;
-        for upstream in upstreams {
+        for upstream in self.routes.of(endpoint) {
             match upstream.place {
                 Place::Tunnel { .. } => here += u64::from(upstream.weight),
                 Place::Node(boot) => {
@@ -229,7 +224,7 @@ impl Node {
             places.insert(0, PlaceRow { node, standing, this: true, upstreams: here });
         }
         let row = EndpointRow {
-            endpoint: endpoint.clone(),
+            endpoint: endpoint.encode().into_owned(),
             upstreams: places.iter().map(|place| place.upstreams).sum(),
             nodes: places.iter().take(NODES_NAMED).map(|place| place.node.clone()).collect(),
             nodes_total: places.len(),

@@ -1,7 +1,7 @@
 //! Detection of half-open tunnels, whose agent is gone although the socket reports no error.
 
 use super::Node;
-use crate::routing::{EndpointId, Place};
+use crate::routing::{Place, RouteKey};
 use crate::server::message::ToWorker;
 use alloc::vec::Vec;
 
@@ -11,8 +11,8 @@ impl Node {
     ///
     /// The agent may have changed networks, which leaves its old sockets open. Suspect tunnels are
     /// pinged, and avoided until they respond.
-    pub(super) fn suspect_others(&mut self, endpoint: &EndpointId, new: Place) -> bool {
-        let others = self.routes.get(endpoint).iter().map(|upstream| upstream.place);
+    pub(super) fn suspect_others(&mut self, endpoint: &RouteKey, new: Place) -> bool {
+        let others = self.routes.of(endpoint).iter().map(|upstream| upstream.place);
         let others: Vec<Place> = others
             .filter(|place| !place.is_remote() && *place != new)
             .take(SUSPECTED_MAX)
@@ -25,7 +25,7 @@ impl Node {
 
     /// Marks an endpoint's substitutes as possibly dead, so that they are pinged. An agent whose
     /// upstream was added or removed may have left a substitute behind.
-    pub(super) fn suspect_substitutes(&mut self, endpoint: &EndpointId) {
+    pub(super) fn suspect_substitutes(&mut self, endpoint: &RouteKey) {
         for (place, _) in self.routes.substitutes(endpoint).to_vec() {
             self.suspect(place);
         }

@@ -4,8 +4,8 @@
 use crate::access::quotas::{Claim, Exceeded, Owner, Quota};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
-use crate::cluster::management::{TenantLimits, owner_of_key};
-use crate::routing::{Change, EndpointId, Place, Routes};
+use crate::cluster::management::TenantLimits;
+use crate::routing::{Place, RouteChange, RouteKey, Routes};
 use alloc::string::String;
 
 /// The routes and the admitted tunnels, counted by owner.
@@ -14,12 +14,12 @@ use alloc::string::String;
 #[derive(Default, Debug)]
 pub(super) struct TenantQuotas {
     /// The targets of each routing key. `None` serves only as the lower bound of a lookup.
-    counted: SortedSet<(EndpointId, Option<Place>)>,
+    counted: SortedSet<(RouteKey, Option<Place>)>,
     totals: SortedMap<String, Totals>,
     /// The tunnels that count from their handshake until they close, even without a route.
-    reserved: SortedMap<Place, EndpointId>,
+    reserved: SortedMap<Place, RouteKey>,
     /// The unresponsive tunnels, which do not count.
-    silent: SortedMap<Place, EndpointId>,
+    silent: SortedMap<Place, RouteKey>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -31,23 +31,23 @@ struct Totals {
 impl TenantQuotas {
     pub(super) fn new(routes: &Routes) -> Self {
         let mut quotas = Self::default();
-        for (key, upstreams) in routes.iter() {
-            for upstream in upstreams {
+        for (key, route) in routes.entries() {
+            for upstream in &*route.upstreams {
                 quotas.add(key, upstream.place);
             }
         }
         quotas
     }
 
-    pub(super) fn on_route(&mut self, change: &Change) {
-        match change {
-            Change::Put(key, upstream) => self.add(key, upstream.place),
-            Change::Remove(_, place) if self.reserved.contains_key(place) => {}
-            Change::Remove(key, place) => self.remove(key, *place),
+    pub(super) fn on_route(&mut self, change: &RouteChange) {
+        if change.weight.is_some() {
+            self.add(&change.key, change.place);
+        } else if !self.reserved.contains_key(&change.place) {
+            self.remove(&change.key, change.place);
         }
     }
 
-    pub(super) fn reserve(&mut self, key: &EndpointId, place: Place) {
+    pub(super) fn reserve(&mut self, key: &RouteKey, place: Place) {
         self.reserved.insert(place, key.clone());
         self.add(key, place);
     }
@@ -58,7 +58,7 @@ impl TenantQuotas {
         }
     }
 
-    pub(super) fn stop_counting(&mut self, key: &EndpointId, place: Place) {
+    pub(super) fn stop_counting(&mut self, key: &RouteKey, place: Place) {
         self.remove(key, place);
         self.silent.insert(place, key.clone());
     }
@@ -70,8 +70,8 @@ impl TenantQuotas {
     }
 
     /// Fails with a [tenant's claim](Claim::tenant_limit) if another tunnel would exceed a limit.
-    pub(super) fn check(&self, key: &EndpointId, limits: TenantLimits) -> Result<(), Exceeded> {
-        let totals = self.totals.get(owner_of_key(key)).copied().unwrap_or_default();
+    pub(super) fn check(&self, key: &RouteKey, limits: TenantLimits) -> Result<(), Exceeded> {
+        let totals = self.totals.get(key.id.tenant_name()).copied().unwrap_or_default();
         let quota = if limits.tunnels.is_some_and(|most| totals.tunnels >= most) {
             Quota::TokenTunnels
         } else if limits.endpoints.is_some_and(|most| totals.endpoints >= most)
@@ -81,37 +81,36 @@ impl TenantQuotas {
         } else {
             return Ok(());
         };
-        let owner = Owner::Endpoint(key.without_protocol());
+        let owner = Owner::Endpoint(key.id.clone());
         Err(Exceeded { claim: Claim { quota, owner }, excess: 1 })
     }
 
-    fn add(&mut self, key: &EndpointId, place: Place) {
+    fn add(&mut self, key: &RouteKey, place: Place) {
         let is_first = !self.is_online(key);
         if self.counted.insert((key.clone(), Some(place))) {
-            let totals = self.totals.entry(owner_of_key(key).into()).or_default();
+            let totals = self.totals.entry(key.id.tenant_name().into()).or_default();
             totals.endpoints += u64::from(is_first);
             totals.tunnels += u64::from(!place.is_remote());
         }
     }
 
-    fn remove(&mut self, key: &EndpointId, place: Place) {
+    fn remove(&mut self, key: &RouteKey, place: Place) {
         self.silent.remove(&place);
         if self.counted.remove(&(key.clone(), Some(place))) {
             let is_last = !self.is_online(key);
             let totals =
-                self.totals.get_mut(owner_of_key(key)).expect("`add` has counted the target");
+                self.totals.get_mut(key.id.tenant_name()).expect("`add` has counted the target");
             totals.endpoints -= u64::from(is_last);
             totals.tunnels -= u64::from(!place.is_remote());
             if totals.endpoints == 0 {
-                self.totals.remove(owner_of_key(key));
+                self.totals.remove(key.id.tenant_name());
             }
         }
     }
 
-    /// Returns whether the endpoint has a target for HTTP or for TCP.
-    fn is_online(&self, key: &EndpointId) -> bool {
-        let other = key.other_protocol().filter(|it| it.other_protocol().as_ref() == Some(key));
-        other.iter().chain([key]).any(|key| {
+    /// Returns whether the endpoint has a target for any protocol.
+    fn is_online(&self, key: &RouteKey) -> bool {
+        RouteKey::all(&key.id).iter().any(|key| {
             self.counted.range((key.clone(), None)..).next().is_some_and(|(own, _)| own == key)
         })
     }

@@ -4,65 +4,58 @@ use super::{Lifecycle, Node, balance};
 use crate::basics::id::WorkerId;
 use crate::interface::host::Action;
 use crate::interface::note::Note;
-use crate::routing::{Change, Place};
+use crate::routing::{Place, RouteChange};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::ToWorker;
 
 impl Node {
     /// Handles the addition or removal of a local upstream.
-    pub(super) fn change(&mut self, change: &Change) {
-        match change {
-            Change::Put(endpoint, upstream) => {
-                self.suspect_others(endpoint, upstream.place);
-                self.suspect_substitutes(endpoint);
-                if let Place::Tunnel { worker, conn } = upstream.place
-                    && self.move_retries.take(self.clock.now(), endpoint)
-                {
-                    self.send_to_worker(worker, ToWorker::AskToMove(conn));
-                }
+    pub(super) fn change(&mut self, change: &RouteChange) {
+        let RouteChange { ref key, place, weight } = *change;
+        if weight.is_some() {
+            self.suspect_others(key, place);
+            self.suspect_substitutes(key);
+            if let Place::Tunnel { worker, conn } = place
+                && self.move_retries.take(self.clock.now(), key)
+            {
+                self.send_to_worker(worker, ToWorker::AskToMove(conn));
             }
-            Change::Remove(endpoint, place) => {
-                self.trust(*place);
-                if let Some(evacuation) = &mut self.evacuation {
-                    evacuation.on_tunnel_closed(self.clock.now(), endpoint);
-                }
+        } else {
+            self.trust(place);
+            if let Some(evacuation) = &mut self.evacuation {
+                evacuation.on_tunnel_closed(self.clock.now(), key);
             }
         }
         self.route(change);
-        let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
-        let upstreams = balance::local(self.routes.get(endpoint));
-        self.advertise(DirectoryEntry::Route(endpoint.clone(), upstreams));
-        if !self.routes.availability(endpoint).is_complete() {
-            self.advertise_availability(endpoint);
+        let upstreams = balance::local(self.routes.of(key));
+        self.advertise(DirectoryEntry::Route(key.clone(), upstreams));
+        if !self.routes.availability(key).is_complete() {
+            self.advertise_availability(key);
         }
     }
 
     /// Handles the addition or removal of another node's upstream.
-    pub(super) fn change_elsewhere(&mut self, change: &Change) {
-        let (Change::Put(endpoint, _) | Change::Remove(endpoint, _)) = change;
-        self.suspect_substitutes(endpoint);
-        if let Change::Put(endpoint, new) = change {
-            let mut known = self.routes.get(endpoint).iter();
-            if !known.any(|old| old.place == new.place && old.weight >= new.weight) {
-                self.suspect_others(endpoint, new.place);
-            }
+    pub(super) fn change_elsewhere(&mut self, change: &RouteChange) {
+        let RouteChange { ref key, place, weight } = *change;
+        self.suspect_substitutes(key);
+        let mut known = self.routes.of(key).iter();
+        if weight.is_some_and(|new| !known.any(|old| old.place == place && old.weight >= new)) {
+            self.suspect_others(key, place);
         }
         self.route(change);
     }
 
-    pub(super) fn route(&mut self, change: &Change) {
+    pub(super) fn route(&mut self, change: &RouteChange) {
         self.balance.apply(&mut self.routes, change);
         self.quotas.on_route(change);
-        let (Change::Put(key, _) | Change::Remove(key, _)) = change;
+        let RouteChange { ref key, place, weight } = *change;
         self.report_route(key);
         if let Some(evacuation) = &mut self.evacuation {
             evacuation.update(self.clock.now(), &self.routes, key);
         }
-        if let Change::Remove(endpoint, place) = change
-            && !self.precedence.is_standby(endpoint, *place)
-        {
-            self.forget_health(endpoint, *place);
-            self.traffic.on_upstream_removed(endpoint, &self.routes);
+        if weight.is_none() && !self.precedence.is_standby(key, place) {
+            self.forget_health(key, place);
+            self.traffic.on_upstream_removed(key, &self.routes);
         }
         self.pending.changed(self.clock.now(), change, &self.routes);
         self.balance.schedule_check(self.clock.now());

@@ -4,10 +4,10 @@ use super::list::List;
 use crate::cluster::api::problems::{Affected, Problem};
 use crate::cluster::history::view::Loss;
 use crate::proxy::traffic::{Diagnosis, State};
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use crate::server::traffic::{Part, name, protocol};
+use crate::server::traffic::Part;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -20,13 +20,12 @@ pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &Par
     let lost: BTreeSet<_> = losses.iter().map(|loss| loss.endpoint.as_str()).collect();
     add_losses(list, &mut losses);
     let mut count = lost.len();
-    let mut groups: BTreeMap<_, (Diagnosis, Vec<EndpointId>)> = BTreeMap::new();
+    let mut groups: BTreeMap<_, (Diagnosis, Vec<RouteKey>)> = BTreeMap::new();
     traffic.diagnose(node.routes(), cx, |key, state, activity, diagnosis| {
         let mut kind = state.name();
         if state == State::Offline {
-            let is_stopped =
-                history.as_ref().is_some_and(|it| it.is_stopped(&key.without_protocol()));
-            if lost.contains(name(key)) || is_stopped && !activity.lacks_upstream() {
+            let is_stopped = history.as_ref().is_some_and(|it| it.is_stopped(&key.id));
+            if lost.contains(key.id.as_str()) || is_stopped && !activity.lacks_upstream() {
                 return;
             } else if is_stopped {
                 kind = STOPPED;
@@ -47,8 +46,8 @@ pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &Par
         let problem =
             Problem::warning(kind, message).error_if(state != State::Slow && kind != STOPPED);
         let affected = keys.iter().map(|key| Affected {
-            protocol: Some(protocol(key).into()),
-            ..Affected::new("endpoint", name(key))
+            protocol: Some(key.protocol.name().into()),
+            ..Affected::new("endpoint", key.id.as_str())
         });
         let problem = Problem { hint: Some(as_hint(remedy).into()), ..problem.reason(cause) };
         list.add_all(problem, keys.len(), affected);

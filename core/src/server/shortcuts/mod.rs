@@ -19,7 +19,7 @@ use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutField;
-use crate::routing::{EndpointId, Place};
+use crate::routing::{Place, RouteKey};
 use alloc::boxed::Box;
 use core::time::Duration;
 
@@ -50,7 +50,7 @@ pub(super) struct Shortcuts {
     relayed: SortedMap<(ConnId, Place), u32>,
     period_end: Option<Instant>,
     /// The agent connections that the worker relays, each with its entry node and endpoint.
-    pub(super) splices: SortedMap<ConnId, (Boot, EndpointId)>,
+    pub(super) splices: SortedMap<ConnId, (Boot, RouteKey)>,
 }
 
 impl Shortcuts {
@@ -72,7 +72,7 @@ impl Shortcuts {
     }
 
     /// Returns whether the limits allow another splice for `endpoint`.
-    pub(super) fn may_splice(&self, endpoint: &EndpointId) -> bool {
+    pub(super) fn may_splice(&self, endpoint: &RouteKey) -> bool {
         let its = self.splices.values().filter(|(_, other)| other == endpoint).count();
         its < ENDPOINT_SPLICES_MAX && self.splices.len() < SPLICES_MAX
     }

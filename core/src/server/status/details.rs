@@ -4,7 +4,7 @@ use super::{Page, Written};
 use crate::access::auth::Revocation;
 use crate::basics::id::WorkerId;
 use crate::interface::host::Port;
-use crate::routing::{AgentState, EndpointId};
+use crate::routing::{AgentState, EndpointId, RouteKey};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -34,7 +34,7 @@ pub struct Details {
     /// The address and the TCP endpoint of each fixed port. The worker adds them.
     pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
     /// For metrics: the counters by routing key. `None` stands for all endpoints beyond the limit.
-    pub traffic: Vec<(Option<EndpointId>, crate::proxy::traffic::Counts)>,
+    pub traffic: Vec<(Option<RouteKey>, crate::proxy::traffic::Counts)>,
 }
 
 /// The unavailable and ejected upstreams. Only the fields that concern the query are filled in.

@@ -8,7 +8,7 @@ use super::{
 use crate::access::auth::RevokedName;
 use crate::basics::id::WorkerId;
 use crate::basics::reason::Reason;
-use crate::routing::TenantFilter;
+use crate::routing::{RouteKey, TenantFilter};
 use crate::server::admin::Response;
 use crate::server::node::Node;
 use crate::server::node::revocations::Edit;
@@ -88,7 +88,8 @@ impl StatusQuery {
 
     /// Merges the parts into the response.
     pub(crate) fn finish(self, tallies: &mut Tallies, about: About) -> Response {
-        if matches!(&self.query, Query::Endpoint(id) if !self.filter().includes(id)) {
+        let is_foreign = |key: RouteKey| !self.filter().includes(&key.id);
+        if matches!(&self.query, Query::Endpoint(id) if is_foreign(RouteKey::decode(id.clone()))) {
             return Response::Error(Reason::Forbidden);
         }
         let silent = self.silent().unwrap_or(0);

@@ -2,15 +2,15 @@
 
 use super::{Paging, Query};
 use crate::basics::id::WorkerId;
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use alloc::format;
 use alloc::string::String;
 
 /// Parses the `after` cursor of the tunnel list: endpoint, worker and connection number.
-pub(in crate::server) fn tunnel_key(after: &str) -> Option<(EndpointId, WorkerId, u64)> {
+pub(in crate::server) fn tunnel_key(after: &str) -> Option<(RouteKey, WorkerId, u64)> {
     let (endpoint, rest) = after.split_once(':')?;
     let (worker, number) = rest.split_once(':')?;
-    let endpoint = EndpointId::parse(endpoint.as_bytes()).ok()?;
+    let endpoint = endpoint.parse().ok()?;
     Some((endpoint, WorkerId(worker.parse().ok()?), number.parse().ok()?))
 }
 

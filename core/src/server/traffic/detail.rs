@@ -2,11 +2,11 @@
 
 use super::json::Writer;
 use super::part::Part;
-use super::{choice, name, window};
+use super::{choice, window};
 use crate::basics::reason::Reason;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::STEPS;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, Protocol, RouteKey};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
 use alloc::format;
@@ -17,9 +17,9 @@ use serde::Serialize;
 pub(in crate::server) struct Detail {
     window: u64,
     /// The routing key that the request names.
-    key: EndpointId,
+    key: RouteKey,
     /// The key of the TCP endpoint with the same ID, if the request names no protocol.
-    fallback: Option<EndpointId>,
+    fallback: Option<RouteKey>,
 }
 
 /// The parts for a query's key and for its fallback.
@@ -30,18 +30,14 @@ impl ClusterQuery for Detail {
 
     fn parse(rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
         let id = rest.parse().ok().filter(EndpointId::is_public).ok_or(Reason::InvalidEndpoint)?;
-        let tcp = id.tcp_key();
-        let (key, fallback) =
-            match choice(parameters, "protocol", &[("http", false), ("tcp", true)])? {
-                Some(true) => (tcp.ok_or(Reason::InvalidEndpoint)?, None),
-                Some(false) => (id, None),
-                None => (id, tcp),
-            };
+        let protocol = choice(parameters, "protocol", &Protocol::ALL.map(|it| (it.name(), it)))?;
+        let fallback = RouteKey::new(Protocol::Tcp, id.clone()).ok().filter(|_| protocol.is_none());
+        let key = RouteKey::new(protocol.unwrap_or(Protocol::Http), id)?;
         Ok(Self { window: window(parameters)?, key, fallback })
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, (first, second): &mut Parts) {
-        if !cx.tenant().includes(&self.key) {
+        if !cx.tenant().includes(&self.key.id) {
             return;
         }
         for (key, part) in [&self.key].into_iter().chain(&self.fallback).zip([first, second]) {
@@ -59,11 +55,11 @@ impl ClusterQuery for Detail {
     fn finish(&self, node: &Node, cx: &Context<'_>, all: Parts) -> Result<impl Serialize, Refusal> {
         cx.require(&self.key)?;
         let mut choices = [&self.key].into_iter().chain(&self.fallback).zip([&all.0, &all.1]);
-        let online = choices.clone().find(|(key, _)| !node.routes().get(key).is_empty());
+        let online = choices.clone().find(|(key, _)| !node.routes().of(key).is_empty());
         let found = online.or_else(|| choices.find(|(_, part)| !part.series.is_empty()));
         let Some((key, part)) = found else {
             let (name, minutes) =
-                (name(&self.key), STEPS * crate::proxy::traffic::STEP_SECONDS / 60);
+                (self.key.id.as_str(), STEPS * crate::proxy::traffic::STEP_SECONDS / 60);
             let message = format!(
                 "endpoint {name} has no agent, and no traffic in the last {minutes} minutes"
             );

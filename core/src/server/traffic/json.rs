@@ -1,10 +1,9 @@
 //! Builds the JSON objects that the traffic queries share.
 
 use super::part::{Part, count_upstreams};
-use super::{name, protocol};
 use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
 use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, Sparse};
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use alloc::vec::Vec;
@@ -30,16 +29,16 @@ impl<'a> Writer<'a> {
         ratio(self.span_ms(self.window), 1_000)
     }
 
-    pub(super) fn row(&self, endpoint: &EndpointId) -> Row {
+    pub(super) fn row(&self, endpoint: &RouteKey) -> Row {
         let (routes, none) = (self.node.routes(), Activity::default());
-        let activity = self.part.endpoints.get(endpoint.as_str()).unwrap_or(&none);
-        let (upstreams, available) = count_upstreams(routes, endpoint, routes.get(endpoint));
-        let (listed, _) = self.node.row(endpoint, routes.get(endpoint));
+        let activity = self.part.endpoints.get(endpoint.encode().as_str()).unwrap_or(&none);
+        let (upstreams, available) = count_upstreams(routes, endpoint, routes.of(endpoint));
+        let (listed, _) = self.node.row(endpoint);
         let state = activity.state(upstreams, available);
         let diagnosis = activity.diagnose(state, self.part.slow);
         Row {
-            endpoint: name(endpoint).into(),
-            protocol: protocol(endpoint).into(),
+            endpoint: endpoint.id.as_str().into(),
+            protocol: endpoint.protocol.name().into(),
             upstreams,
             unavailable: upstreams - available,
             nodes: listed.nodes,

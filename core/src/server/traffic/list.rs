@@ -5,7 +5,7 @@ use super::part::{Part, Ranked, Ranking, capacity, matches};
 use super::{by_name, choice, page, window};
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{Rank, State};
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
 use alloc::string::String;
@@ -33,7 +33,7 @@ impl List {
         self.rank.is_none() && self.states.is_none()
     }
 
-    fn by_name(&self, one: &EndpointId, other: &EndpointId) -> Ordering {
+    fn by_name(&self, one: &RouteKey, other: &RouteKey) -> Ordering {
         if self.ascending { by_name(one, other) } else { by_name(other, one) }
     }
 }
@@ -78,9 +78,9 @@ impl ClusterQuery for List {
             return part.include_top(at, &mut candidates, capacity(node), ascending);
         }
         // All nodes have nearly the same routes, so each can tell which endpoints are on the page.
-        let all = node.routes().iter().map(|(endpoint, _)| endpoint);
+        let all = node.routes().entries().map(|(endpoint, _)| endpoint);
         let mut all: Vec<_> =
-            all.filter(|id| cx.tenant().includes(id) && matches(id, &self.search)).collect();
+            all.filter(|key| cx.tenant().includes(&key.id) && matches(key, &self.search)).collect();
         let (offset, limit) = (self.offset.saturating_sub(MARGIN), self.limit + 2 * MARGIN);
         for endpoint in page(&mut all, offset, limit, |one, other| self.by_name(one, other)) {
             part.include(node, cx, self.window, endpoint);

@@ -16,7 +16,7 @@ pub(super) use summary::Summary;
 use super::cluster_query::{Parameters, Refusal};
 use crate::basics::reason::Reason;
 use crate::proxy::traffic::{STEP_SECONDS, STEPS};
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use alloc::format;
 use core::cmp::Ordering;
 
@@ -41,18 +41,9 @@ fn choice<T: Clone>(
     Err(Refusal::new(Reason::InvalidQuery, message))
 }
 
-/// Returns the ID of the endpoint that has this routing key.
-pub(super) fn name(key: &EndpointId) -> &str {
-    key.tcp_name().unwrap_or(key.as_str())
-}
-
-pub(super) fn protocol(key: &EndpointId) -> &'static str {
-    if key.tcp_name().is_some() { "tcp" } else { "http" }
-}
-
 /// Orders routing keys by endpoint ID.
-fn by_name(one: &EndpointId, other: &EndpointId) -> Ordering {
-    name(one).cmp(name(other)).then_with(|| protocol(one).cmp(protocol(other)))
+fn by_name(one: &RouteKey, other: &RouteKey) -> Ordering {
+    (&one.id, one.protocol).cmp(&(&other.id, other.protocol))
 }
 
 /// Returns up to `limit` of the items from position `offset` in the given order. It sorts only

@@ -1,9 +1,9 @@
 //! A node's part of a traffic query, and the ranking of the merged parts.
 
-use super::{WINDOW_DEFAULT_SECONDS, by_name, name, page};
+use super::{WINDOW_DEFAULT_SECONDS, by_name, page};
 use crate::basics::varint::{narrow, wide};
 use crate::proxy::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, State};
-use crate::routing::{EndpointId, Routes, TenantFilter, Upstream};
+use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use alloc::collections::BTreeMap;
@@ -17,7 +17,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(in crate::server) struct Part {
-    /// The traffic by routing key.
+    /// The traffic by encoded routing key.
     pub(super) endpoints: BTreeMap<String, Activity>,
     /// Whether a node has left out endpoints with traffic.
     pub(super) truncated: bool,
@@ -34,14 +34,14 @@ pub(in crate::server) struct Part {
 /// An endpoint with the values by which it can be ranked.
 #[derive(Clone, Copy)]
 pub(super) struct Ranked<'a> {
-    pub(super) endpoint: &'a EndpointId,
+    pub(super) endpoint: &'a RouteKey,
     pub(super) state: State,
     /// `None` if no node has reported any traffic.
     values: Option<&'a Values>,
 }
 
 /// The values of the endpoints that have traffic.
-pub(super) struct Ranking(BTreeMap<EndpointId, Values>);
+pub(super) struct Ranking(BTreeMap<RouteKey, Values>);
 
 struct Values {
     state: State,
@@ -59,7 +59,7 @@ impl Part {
         let all = part.candidates(node, cx, (window, ""), Rank::State).into_iter();
         // Requests for endpoints that have shut down must not displace those for online endpoints.
         let (offline, online): (Vec<_>, Vec<_>) =
-            all.partition(|(_, id)| node.routes().get(id).is_empty());
+            all.partition(|(_, key)| node.routes().of(key).is_empty());
         for mut candidates in [online, offline] {
             part.include_top((node, cx, window), &mut candidates, capacity(node) / 2, false);
         }
@@ -71,11 +71,11 @@ impl Part {
         &self,
         routes: &Routes,
         cx: &Context<'_>,
-        mut report: impl FnMut(&EndpointId, State, &Activity, Diagnosis),
+        mut report: impl FnMut(&RouteKey, State, &Activity, Diagnosis),
     ) {
         let (ranking, none) = (Ranking::new(self, routes), Activity::default());
         for one in ranking.endpoints(routes, cx.tenant(), "").filter(|one| one.state > State::Ok) {
-            let activity = self.endpoints.get(one.endpoint.as_str()).unwrap_or(&none);
+            let activity = self.endpoints.get(one.endpoint.encode().as_str()).unwrap_or(&none);
             if let Some(diagnosis) = activity.diagnose(one.state, self.slow) {
                 report(one.endpoint, one.state, activity, diagnosis);
             }
@@ -83,11 +83,12 @@ impl Part {
     }
 
     /// Adds a node's traffic for one endpoint, if it has any.
-    pub(super) fn include(&mut self, node: &Node, cx: &Context<'_>, window: u64, id: &EndpointId) {
-        if !self.endpoints.contains_key(id.as_str()) {
-            let activity = node.traffic().activity(id, cx.now, window);
+    pub(super) fn include(&mut self, node: &Node, cx: &Context<'_>, window: u64, key: &RouteKey) {
+        let encoded = key.encode();
+        if !self.endpoints.contains_key(encoded.as_str()) {
+            let activity = node.traffic().activity(key, cx.now, window);
             if !activity.is_empty() {
-                self.endpoints.insert(id.as_str().into(), activity);
+                self.endpoints.insert(encoded.as_str().into(), activity);
             }
         }
     }
@@ -99,9 +100,9 @@ impl Part {
         cx: &Context<'_>,
         (window, search): (u64, &str),
         rank: Rank,
-    ) -> Vec<(u64, &'a EndpointId)> {
+    ) -> Vec<(u64, &'a RouteKey)> {
         let active = node.traffic().active(cx.tenant(), cx.now, window, rank);
-        let found: Vec<_> = active.filter(|(_, id)| matches(id, search)).collect();
+        let found: Vec<_> = active.filter(|(_, key)| matches(key, search)).collect();
         self.active = wide(found.len());
         self.truncated = found.len() > capacity(node);
         found
@@ -111,11 +112,11 @@ impl Part {
     pub(super) fn include_top(
         &mut self,
         (node, cx, window): (&Node, &Context<'_>, u64),
-        candidates: &mut [(u64, &EndpointId)],
+        candidates: &mut [(u64, &RouteKey)],
         count: usize,
         ascending: bool,
     ) {
-        let order = |one: &(u64, &EndpointId), other: &(u64, &EndpointId)| {
+        let order = |one: &(u64, &RouteKey), other: &(u64, &RouteKey)| {
             let by_value = if ascending { one.0.cmp(&other.0) } else { other.0.cmp(&one.0) };
             // All nodes must break ties alike, so that they report the same endpoints.
             by_value.then_with(|| one.1.cmp(other.1))
@@ -147,8 +148,8 @@ impl Part {
 impl Ranking {
     pub(super) fn new(part: &Part, routes: &Routes) -> Self {
         let values = |(endpoint, activity): (&String, &Activity)| {
-            let endpoint: EndpointId = endpoint.parse().ok()?;
-            let (upstreams, available) = count_upstreams(routes, &endpoint, routes.get(&endpoint));
+            let endpoint: RouteKey = endpoint.parse().ok()?;
+            let (upstreams, available) = count_upstreams(routes, &endpoint, routes.of(&endpoint));
             let counts = activity.counts.counts();
             let values = Values {
                 state: activity.state(upstreams, available),
@@ -169,14 +170,14 @@ impl Ranking {
         tenant: TenantFilter<'a>,
         search: &'a str,
     ) -> impl Iterator<Item = Ranked<'a>> {
-        let is_wanted = move |id: &EndpointId| tenant.includes(id) && matches(id, search);
-        let quiet = routes.iter().filter(move |(id, _)| is_wanted(id));
-        let quiet = quiet.filter(|(id, _)| !self.0.contains_key(*id)).map(|(endpoint, all)| {
-            let (upstreams, available) = count_upstreams(routes, endpoint, all);
+        let is_wanted = move |key: &RouteKey| tenant.includes(&key.id) && matches(key, search);
+        let quiet = routes.entries().filter(move |(key, _)| is_wanted(key));
+        let quiet = quiet.filter(|(key, _)| !self.0.contains_key(*key)).map(|(endpoint, route)| {
+            let (upstreams, available) = count_upstreams(routes, endpoint, &route.upstreams);
             let state = Activity::default().state(upstreams, available);
             Ranked { endpoint, state, values: None }
         });
-        let active = self.0.iter().filter(move |(id, _)| is_wanted(id));
+        let active = self.0.iter().filter(move |(key, _)| is_wanted(key));
         let active =
             active.map(|(endpoint, one)| Ranked { endpoint, state: one.state, values: Some(one) });
         quiet.chain(active)
@@ -209,8 +210,8 @@ impl Ranked<'_> {
 }
 
 /// Returns the number of an endpoint's upstreams, and of those that are available.
-pub(super) fn count_upstreams(routes: &Routes, id: &EndpointId, all: &[Upstream]) -> (u64, u64) {
-    let available = routes.availability(id);
+pub(super) fn count_upstreams(routes: &Routes, key: &RouteKey, all: &[Upstream]) -> (u64, u64) {
+    let available = routes.availability(key);
     let total = all.iter().map(|one| u64::from(one.weight)).sum();
     (total, all.iter().map(|one| u64::from(available.tunnels(*one))).sum())
 }
@@ -222,8 +223,8 @@ pub(super) fn capacity(node: &Node) -> usize {
 }
 
 /// Returns whether the ID of the endpoint with this routing key contains `search`.
-pub(super) fn matches(key: &EndpointId, search: &str) -> bool {
-    search.is_empty() || name(key).contains(search)
+pub(super) fn matches(key: &RouteKey, search: &str) -> bool {
+    search.is_empty() || key.id.as_str().contains(search)
 }
 
 /// The maximum number of endpoints in the merged parts.

@@ -1,12 +1,12 @@
 //! `/status/failures` and `/status/requests/<id>`: recent failed, rejected and slow requests.
 
 use super::json::millis;
-use super::{name, page, protocol};
+use super::page;
 use crate::basics::reason::Reason;
 use crate::basics::varint::narrow;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
 use crate::proxy::traffic::{Attempt, Trace};
-use crate::routing::{EndpointId, Place};
+use crate::routing::{EndpointId, Place, Protocol};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
 use alloc::format;
@@ -36,9 +36,9 @@ impl ClusterQuery for Failures {
     }
 
     fn gather_node(&self, node: &Node, cx: &Context<'_>, part: &mut Requests) {
-        let wanted = self.endpoint.as_ref().map(EndpointId::as_str);
+        let wanted = self.endpoint.as_ref();
         *part = Requests::newest(node, cx, self.limit, |trace| {
-            wanted.is_none() || trace.endpoint.as_ref().map(name) == wanted
+            wanted.is_none() || trace.endpoint.as_ref().map(|key| &key.id) == wanted
         });
     }
 
@@ -84,7 +84,7 @@ impl Requests {
     ) -> Self {
         let tenant = cx.tenant();
         let is_covered = |trace: &&Trace| {
-            trace.endpoint.as_ref().map_or(tenant.is_all(), |id| tenant.includes(id))
+            trace.endpoint.as_ref().map_or(tenant.is_all(), |key| tenant.includes(&key.id))
         };
         // Traces from one turn of the event loop have the same time, so their position decides.
         let found = node.traffic().traces().filter(is_covered).filter(|trace| wanted(trace));
@@ -130,13 +130,14 @@ impl Request {
                 error: reset.map(|(_, reason)| reason.told().code.into()),
             }
         };
+        let protocol = trace.endpoint.as_ref().map_or(Protocol::Http, |key| key.protocol);
         Self {
             id: trace.id.clone(),
             node: cx.node.into(),
             at: cx.request.unix.saturating_sub(age.as_secs()),
             age_ms: millis(age),
-            endpoint: trace.endpoint.as_ref().map(|key| name(key).into()),
-            protocol: trace.endpoint.as_ref().map_or("http", protocol).into(),
+            endpoint: trace.endpoint.as_ref().map(|key| key.id.as_str().into()),
+            protocol: protocol.name().into(),
             method: trace.method.clone(),
             path: trace.path.text(),
             client: trace.client,

@@ -24,7 +24,7 @@ use crate::protocols::http1::server as http1;
 use crate::protocols::protection::{AccessReport, Protection};
 use crate::protocols::rpc;
 use crate::protocols::tunnel::{self, hold::Hold, stage::Stage};
-use crate::routing::{AgentState, EndpointId};
+use crate::routing::{AgentState, EndpointId, RouteKey};
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Admitted, Connection, Inactivity, Role, Step};
@@ -126,7 +126,7 @@ impl AgentConnection {
     }
 
     /// Returns the tunnel's routing key if the tunnel has no calls in flight.
-    pub(in crate::server) fn key_if_idle(&self) -> Option<&EndpointId> {
+    pub(in crate::server) fn key_if_idle(&self) -> Option<&RouteKey> {
         let is_idle = matches!(&self.stage, Stage::Open(tunnel) if tunnel.calls() == 0);
         self.registration.as_ref().filter(|_| is_idle).map(|one| &one.key)
     }
@@ -138,7 +138,7 @@ impl AgentConnection {
 
     /// Returns whether the tunnel is registered for `endpoint`, even if it no longer accepts calls.
     pub(in crate::server) fn is_for(&self, endpoint: &EndpointId) -> bool {
-        self.registration.as_ref().is_some_and(|one| one.endpoint == *endpoint)
+        self.registration.as_ref().is_some_and(|one| one.key.id == *endpoint)
     }
 
     /// Closes the tunnel and aborts its calls in flight.
@@ -210,7 +210,7 @@ impl AgentConnection {
             return None;
         };
         Some(TunnelRow {
-            endpoint: registration.key.clone(),
+            endpoint: registration.key.encode().into_owned(),
             id,
             peer: self.peer,
             subject: registration.subject().into(),
@@ -294,7 +294,7 @@ impl AgentConnection {
                 let lasts = registration.lease.as_deref().is_some_and(|(_, one)| !one.is_over());
                 if lasts && registration.replacement_token.is_none() {
                     registration.replacement_token = Some(Box::new(token.clone()));
-                    let owner = Owner::Endpoint(registration.endpoint.clone());
+                    let owner = Owner::Endpoint(registration.key.id.clone());
                     self.verify(token, owner);
                 }
             }
@@ -332,7 +332,7 @@ impl AgentConnection {
         if let Some(registration) = &mut self.registration
             && registration.agent.take().is_some()
         {
-            let endpoint = registration.endpoint.to_string();
+            let endpoint = registration.key.id.to_string();
             self.actions.push_back(Action::note(Note::Unregistered { endpoint, reason }));
         }
     }
@@ -471,9 +471,9 @@ impl Connection for AgentConnection {
 
     fn token_endpoints(&self) -> Vec<EndpointId> {
         let waiting = self.waiting.as_deref().map(|waiting| match waiting {
-            Waiting::Token(admitted, _) | Waiting::Quotas(admitted) => &admitted.endpoint,
+            Waiting::Token(admitted, _) | Waiting::Quotas(admitted) => &admitted.key.id,
         });
-        let registered = self.registration.as_ref().map(|one| &one.endpoint);
+        let registered = self.registration.as_ref().map(|one| &one.key.id);
         waiting.or(registered).cloned().into_iter().collect()
     }
 

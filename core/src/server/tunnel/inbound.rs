@@ -229,14 +229,14 @@ impl InboundLink {
         self.actions.push_back(Action::Begun);
         let mut admitted = admit::relayed_call(&head);
         if !self.peer_enforces_objects
-            && admitted.as_ref().is_ok_and(|key| self.admission.has_managed_rule(key))
+            && admitted.as_ref().is_ok_and(|key| self.admission.has_managed_rule(&key.id))
         {
             admitted = Err(Reason::Forbidden);
         }
         match admitted {
             Ok(endpoint) => {
                 if let Stage::Open(tunnel) = &mut self.stage {
-                    tunnel.set_group(stream, endpoint.as_str().as_bytes().into());
+                    tunnel.set_group(stream, endpoint.encode().as_str().as_bytes().into());
                 }
                 head.fields
                     .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));

@@ -9,7 +9,7 @@ use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Request;
 use crate::protocols::rpc;
-use crate::routing::{AgentState, EndpointId};
+use crate::routing::{AgentState, RouteKey};
 use crate::server::access::Lease;
 use crate::server::connection::AgentOrigin;
 use alloc::boxed::Box;
@@ -20,9 +20,7 @@ use core::time::Duration;
 /// The endpoint that a tunnel serves, and the tunnel's health and token.
 #[derive(Debug)]
 pub(super) struct Registration {
-    pub(super) endpoint: EndpointId,
-    /// The ID under which nodes route the endpoint, which differs for a TCP endpoint.
-    pub(super) key: EndpointId,
+    pub(super) key: RouteKey,
     /// The node for which this tunnel substitutes, or `None` if the tunnel is an upstream.
     pub(super) holder: Option<Boot>,
     /// Whether the tunnel has been reported to the worker as serving.
@@ -96,7 +94,7 @@ impl Registration {
 
     /// Returns the event to log when the tunnel starts serving.
     pub(super) fn note(&self, peer: SocketAddr) -> Note {
-        let (endpoint, subject) = (self.endpoint.to_string(), self.subject());
+        let (endpoint, subject) = (self.key.id.to_string(), self.subject());
         if subject.is_empty() {
             Note::Registered { endpoint, peer }
         } else {

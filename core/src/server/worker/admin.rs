@@ -6,7 +6,7 @@ use crate::basics::id::{AskId, ConnId, WorkerId};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::answer::{self, Reply};
-use crate::routing::{EndpointId, TenantFilter};
+use crate::routing::{RouteKey, TenantFilter};
 use crate::server::admin::{Asker, Request, Response};
 use crate::server::check::Decision;
 use crate::server::cluster_query::Context;
@@ -107,9 +107,9 @@ impl Worker {
         // The peer of a spliced shortcut is another node, whose address a tenant must not see.
         let is_shown =
             |row: &TunnelRow| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);
-        let rows = |from: Bound<(EndpointId, u64)>| {
+        let rows = |from: Bound<(RouteKey, u64)>| {
             let behind = self.serving.range((from, Bound::Unbounded));
-            let selected = behind.filter(|((key, _), _)| tenant.includes(key));
+            let selected = behind.filter(|((key, _), _)| tenant.includes(&key.id));
             selected.map(|(_, conn)| *conn).filter_map(row).filter(is_shown)
         };
         let total =

@@ -5,7 +5,7 @@ use crate::basics::id::{Boot, ConnId};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc;
-use crate::routing::{self, Change, EndpointId, Place};
+use crate::routing::{Place, Protocol, RouteChange, RouteKey};
 use crate::server::admit::Admission;
 use crate::server::connection::{Admitted, Kind, QuotaState, Role};
 use crate::server::message::ToNode;
@@ -51,32 +51,31 @@ impl Worker {
         }
     }
 
-    /// Records that a tunnel now serves `endpoint`, and notifies the control plane, which updates
+    /// Records that a tunnel now serves an endpoint, and notifies the control plane, which updates
     /// all workers.
-    pub(super) fn serves(&mut self, conn: ConnId, endpoint: EndpointId, holder: Option<Boot>) {
-        self.serving.insert((endpoint.clone(), conn.number()), conn);
+    pub(super) fn serves(&mut self, conn: ConnId, key: RouteKey, holder: Option<Boot>) {
+        self.serving.insert((key.clone(), conn.number()), conn);
         self.tally.tunnels.opened += 1;
-        self.track_tunnel(conn, &endpoint.without_protocol());
+        self.track_tunnel(conn, &key.id);
         let place = Place::Tunnel { worker: self.id, conn };
         if let Some(declaration) = self.agent(conn).and_then(AgentConnection::declaration) {
             self.send_to_node(ToNode::Declared(place, declaration));
         }
         if let Some(holder) = holder {
-            return self.add_substitute(conn, endpoint, holder);
+            return self.add_substitute(conn, key.id, holder);
         }
-        self.send_urls(conn, &endpoint);
-        let upstream = routing::Upstream { place, weight: 1 };
-        self.send_to_node(ToNode::Changed(Change::Put(endpoint, upstream)));
+        self.send_urls(conn, &key);
+        self.send_to_node(ToNode::Changed(RouteChange { key, place, weight: Some(1) }));
         if self.links.nodes() > 1 {
             self.send_node_count(conn);
         }
     }
 
     /// Sends an agent the public URLs of its endpoint, if a public URL is configured.
-    pub(super) fn send_urls(&mut self, conn: ConnId, endpoint: &EndpointId) {
-        let is_http = endpoint.tcp_name().is_none();
+    pub(super) fn send_urls(&mut self, conn: ConnId, key: &RouteKey) {
+        let is_http = key.protocol == Protocol::Http;
         let Some(url) = self.settings.public_url.as_ref().filter(|_| is_http) else { return };
-        let urls = url.all(endpoint, &self.snapshot.rules.hosts);
+        let urls = url.all(&key.id, &self.snapshot.rules.hosts);
         self.with_agent(conn, |agent, now| agent.send(now, rpc::Input::Urls(urls)));
     }
 
@@ -112,12 +111,12 @@ impl Worker {
         }
     }
 
-    /// Records that a tunnel no longer serves `endpoint`, and notifies the control plane.
-    pub(super) fn leaves(&mut self, conn: ConnId, endpoint: EndpointId, reason: Reason) {
-        self.serving.remove(&(endpoint.clone(), conn.number()));
+    /// Records that a tunnel no longer serves an endpoint, and notifies the control plane.
+    pub(super) fn leaves(&mut self, conn: ConnId, key: RouteKey, reason: Reason) {
+        self.serving.remove(&(key.clone(), conn.number()));
         if !self.remove_substitute(conn, reason) {
             let place = Place::Tunnel { worker: self.id, conn };
-            self.send_to_node(ToNode::Changed(Change::Remove(endpoint, place)));
+            self.send_to_node(ToNode::Changed(RouteChange { key, place, weight: None }));
         }
     }
 }

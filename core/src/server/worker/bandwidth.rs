@@ -2,7 +2,6 @@
 
 use super::{Lifecycle, Worker};
 use crate::basics::id::WorkerId;
-use crate::cluster::management::owner_of_key;
 use crate::protocols::rpc::Word;
 use crate::server::bandwidth::Context;
 use crate::server::message::{CallId, ToWorker};
@@ -16,7 +15,7 @@ impl Worker {
         let tenant = || {
             let call = self.conns.get(id.conn)?.connection().call(id.serial)?;
             let is_open = call.is_live() && !(is_credit && call.bodies().0.is_over());
-            call.trail.endpoint.as_ref().filter(|_| is_open).map(owner_of_key)
+            call.trail.endpoint.as_ref().filter(|_| is_open).map(|key| key.id.tenant_name())
         };
         let cx = Context { now: self.clock.now(), registry: &self.snapshot.registry };
         match self.shaper.on_callee_event(cx, (id, word), tenant) {

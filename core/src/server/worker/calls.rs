@@ -11,7 +11,9 @@ use crate::basics::varint::{narrow, wide};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::call::{Call, Placement, Remainder};
-use crate::routing::{self, EndpointId, Failure, Place, Tried, Upstream, choose, choose_sticky};
+use crate::routing::{
+    Failure, HEADER, Place, Protocol, RouteKey, Tried, Upstream, choose, choose_sticky,
+};
 use crate::server::check::Decision;
 use crate::server::connection::{Connection, Entry, Kind, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
@@ -76,7 +78,7 @@ impl Worker {
             self.send_ping(&pending, *place);
         }
         let tried = pending.tried;
-        let upstreams = self.routes.get(&pending.endpoint);
+        let upstreams = self.routes.of(&pending.endpoint);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
         // With connection-bound authentication, keep the client on the same agent while that agent
         // is available.
@@ -113,14 +115,14 @@ impl Worker {
         }
         let Some(chosen) = found else { return self.refuse_unrouted(&pending, forwarded) };
         let (has_choice, sticky) = (upstreams.len() > 1, client.is_some());
-        let (place, holder) = if may_substitute && pending.endpoint.tcp_name().is_none() {
+        let (place, holder) = if may_substitute && pending.endpoint.protocol == Protocol::Http {
             self.substitute(&pending, chosen, &ranking, forwarded)
         } else {
             (chosen.place, None)
         };
         let PendingCall { call, mut head, end, endpoint, .. } = *pending;
         if place.is_remote() {
-            head.fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
+            head.fields.push(HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
         let watched = (has_choice || holder.is_some()).then(|| (call, endpoint.clone()));
         if self.placed(call, Some(Placement { place, holder, endpoint, head: head.clone() })) {
@@ -139,7 +141,7 @@ impl Worker {
     fn begin_resuming(&mut self, pending: PendingCall, tried: &[Tried], forwarded: bool) {
         let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
         let tried: SortedSet<_> = tried.iter().map(|tried| tried.place).collect();
-        let places = self.routes.get(&endpoint).iter().map(|upstream| upstream.place);
+        let places = self.routes.of(&endpoint).iter().map(|upstream| upstream.place);
         let (healthy, others): (Vec<_>, Vec<_>) = places
             .filter(|place| !(tried.contains(place) || forwarded && place.is_remote()))
             .partition(|place| self.links.is_healthy(now, *place, &self.loads));
@@ -157,13 +159,14 @@ impl Worker {
     /// Tells a caller on this worker that its call has no upstream.
     fn refuse_unrouted(&mut self, pending: &PendingCall, forwarded: bool) {
         let PendingCall { call, endpoint, tried, .. } = pending;
-        let is_served = |key: &EndpointId| !self.routes.get(key).is_empty();
+        let is_served = |key: &RouteKey| !self.routes.of(key).is_empty();
         // The target of a CONNECT request can also be the host name of an HTTP endpoint.
-        let by_host = || endpoint.tcp_name()?.split_once('.')?.0.parse().ok();
+        let host = Some(endpoint.id.as_str()).filter(|_| endpoint.protocol == Protocol::Tcp);
+        let by_host = || host?.split_once('.')?.0.parse().ok().map(RouteKey::http);
         if !forwarded
             && tried.is_none()
             && !is_served(endpoint)
-            && endpoint.other_protocol().iter().chain(&by_host()).any(is_served)
+            && RouteKey::all(&endpoint.id).iter().chain(&by_host()).any(is_served)
         {
             return self.with_connection(call.conn, |it, now| it.wrong_protocol(now, call.serial));
         }

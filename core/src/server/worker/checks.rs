@@ -29,7 +29,7 @@ impl Worker {
                 let status = if self.routes.get(&endpoint).is_empty() { 404 } else { 200 };
                 self.deliver_reply((conn, Some(serial)), answer::plain(status, ""));
             }
-            Check::TunnelQuota(endpoint, claims) => self.claim(conn, endpoint, claims),
+            Check::TunnelQuota(endpoint, claims) => self.claim(conn, &endpoint, claims),
             Check::Token(port, token, owner) => {
                 // Endpoints without an upstream have one share of the verifications together,
                 // because a client can make up any number of names.

@@ -12,8 +12,8 @@ use crate::protocols::resume::handshake::Grant;
 use crate::protocols::resume::record::Readers;
 use crate::protocols::rpc::Word;
 use crate::routing::{
-    EarlyEnds, Ejection, EndpointId, Failure, Outliers, Place, Purpose, Rank, Routes, Upstream,
-    Verdict,
+    EarlyEnds, Ejection, Failure, Outliers, Place, Protocol, Purpose, Rank, RouteKey, Routes,
+    Upstream, Verdict,
 };
 use crate::server::message::{CallId, PendingCall};
 use alloc::boxed::Box;
@@ -37,7 +37,7 @@ type Key = (ConnId, u64);
 
 #[derive(Debug)]
 struct Attempt {
-    endpoint: EndpointId,
+    endpoint: RouteKey,
     /// The upstream that load balancing chose.
     upstream: (Upstream, Purpose),
     /// The shortcut that carries the call instead of the link to that upstream, if any.
@@ -102,7 +102,7 @@ impl Health {
             return ranking;
         }
         self.end_lasting(now);
-        let mut upstreams = routes.get(endpoint).to_vec();
+        let mut upstreams = routes.of(endpoint).to_vec();
         upstreams.retain(|one| !(forwarded && one.place.is_remote()));
         let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !forwarded);
         let mut shortcuts = shortcuts.map(|&(place, _)| Upstream { place, weight: 1 }).collect();
@@ -146,7 +146,7 @@ impl Health {
     pub(super) fn watch_attempt(
         &mut self,
         sent: Instant,
-        (call, endpoint): (CallId, EndpointId),
+        (call, endpoint): (CallId, RouteKey),
         chosen: Upstream,
         (place, holder): (Place, Option<Boot>),
         sticky: bool,
@@ -202,7 +202,7 @@ impl Health {
         self.end_lasting(now);
         let Some(attempt) = self.attempts.get_mut(&key) else { return };
         let (before, endpoint) = (attempt.stage, &attempt.endpoint);
-        let is_tcp = || endpoint.tcp_name().is_some();
+        let is_tcp = || endpoint.protocol == Protocol::Tcp;
         let expects_data = || self.early_ends.sends_data(endpoint);
         let outcome = match (&mut attempt.readers, word) {
             (Some(readers), Word::Data { bytes, .. }) => {
@@ -240,7 +240,7 @@ impl Health {
     pub(super) fn record_ping(
         &mut self,
         now: Instant,
-        endpoint: &EndpointId,
+        endpoint: &RouteKey,
         place: Place,
         responded: bool,
     ) {
@@ -295,7 +295,7 @@ impl Attempt {
         outliers.record(now, endpoint, upstream, purpose, verdict);
         let has_failed = matches!(verdict, Verdict::Failure | Verdict::Unreachable);
         // A silent target is pinged, but TCP has no request that is harmless to every service.
-        if has_failed && now.since(sent) >= PATIENCE_MIN && endpoint.tcp_name().is_none() {
+        if has_failed && now.since(sent) >= PATIENCE_MIN && endpoint.protocol == Protocol::Http {
             for place in shortcut.map(|(place, _)| place).into_iter().chain([upstream.place]) {
                 outliers.mark_silent(endpoint, place);
             }

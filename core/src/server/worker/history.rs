@@ -68,7 +68,7 @@ impl Admitted {
         cause: Option<Cause>,
     ) -> Option<Action> {
         let refusal = Refusal {
-            endpoint: self.endpoint.clone(),
+            endpoint: self.key.id.clone(),
             address: self.origin.address,
             instance: self.origin.introduction.instance,
             token: token.cloned(),

@@ -58,7 +58,7 @@ use crate::protocols::http1::server::Request;
 use crate::proxy::answer;
 use crate::proxy::call::Remainder;
 use crate::proxy::traffic::Meter;
-use crate::routing::{EndpointId, Loads, Place, Routes};
+use crate::routing::{Loads, Place, RouteKey, Routes};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -103,7 +103,7 @@ pub struct Worker {
     history: history::Refusals,
     shortcuts: Shortcuts,
     /// The worker's serving tunnels, in the order in which the status API lists them.
-    serving: SortedMap<(EndpointId, u64), ConnId>,
+    serving: SortedMap<(RouteKey, u64), ConnId>,
     /// The tunnels that have outlived a heartbeat timeout.
     retired: SortedSet<ConnId>,
     agenda: Agenda<ConnId>,

@@ -11,7 +11,7 @@ use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, Word};
-use crate::routing::{self, EndpointId, Place};
+use crate::routing::{self, Place, RouteKey};
 use crate::server::message::{CallId, PendingCall};
 use core::time::Duration;
 use http::Method;
@@ -27,7 +27,7 @@ pub(super) struct Pings {
 #[derive(Debug)]
 struct Ping {
     call: CallId,
-    endpoint: EndpointId,
+    endpoint: RouteKey,
     place: Place,
     due: Instant,
 }
@@ -54,7 +54,7 @@ impl Worker {
         }
         fields.push(b"user-agent", USER_AGENT.as_bytes());
         if place.is_remote() {
-            fields.push(routing::HEADER.as_bytes(), endpoint.as_str().as_bytes());
+            fields.push(routing::HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
         let call = CallId { serial: SERIAL_MIN + self.pings.sent, ..bypassing.call };
         self.pings.sent += 1;

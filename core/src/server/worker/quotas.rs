@@ -6,10 +6,9 @@ use crate::access::auth::RevokedName;
 use crate::access::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
-use crate::cluster::management::owner_of_key;
 use crate::interface::host::{Action, Port};
 use crate::interface::note::Note;
-use crate::routing::EndpointId;
+use crate::routing::RouteKey;
 use crate::server::admit::RESERVE;
 use crate::server::check::{Decision, TENANT_RATE};
 use crate::server::connection::QuotaState;
@@ -28,11 +27,11 @@ impl Worker {
         self.send_to_node(ToNode::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
     }
 
-    /// Asks the control plane to reserve quota for a new tunnel for `endpoint`.
-    pub(super) fn claim(&mut self, conn: ConnId, endpoint: EndpointId, claims: Vec<Claim>) {
+    /// Asks the control plane to reserve quota for a new tunnel.
+    pub(super) fn claim(&mut self, conn: ConnId, key: &RouteKey, claims: Vec<Claim>) {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Counted;
-            let usage = Usage::Claimed(self.id, conn, Some(endpoint), claims);
+            let usage = Usage::Claimed(self.id, conn, Some(key.encode().into_owned()), claims);
             self.send_to_node(ToNode::Usage(usage));
         }
     }
@@ -92,18 +91,18 @@ impl Worker {
     /// Counts a client's call against the rate limits of its token's subject and of its endpoint.
     pub(super) fn charge_call(
         &mut self,
-        endpoint: &EndpointId,
+        endpoint: &RouteKey,
         token: Option<RevokedName>,
     ) -> Result<(), Quota> {
         if let Some(subject) = token {
             self.spend(Quota::TokenRequests, || Owner::Token(subject))?;
         }
-        self.spend(Quota::EndpointRequests, || Owner::Endpoint(endpoint.without_protocol()))
+        self.spend(Quota::EndpointRequests, || Owner::Endpoint(endpoint.id.clone()))
     }
 
     /// Counts a client's call against its tenant's rate limit. Returns whether the call is allowed.
-    pub(super) fn charge_tenant(&mut self, key: &EndpointId) -> bool {
-        let (now, name) = (self.clock.now(), owner_of_key(key));
+    pub(super) fn charge_tenant(&mut self, key: &RouteKey) -> bool {
+        let (now, name) = (self.clock.now(), key.id.tenant_name());
         let limit = self.snapshot.registry.tenant(name).and_then(|tenant| tenant.limits.requests);
         let Some(most) = limit.map(|it| u32::try_from(it).unwrap_or(u32::MAX)) else { return true };
         // The released enums cannot grow. No other rate limit uses this combination.

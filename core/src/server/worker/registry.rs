@@ -4,7 +4,7 @@ use super::Worker;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, RouteKey};
 use alloc::vec::Vec;
 use core::time::Duration;
 
@@ -18,10 +18,11 @@ impl Worker {
         // A custom domain can be the usual host name of another endpoint.
         let changed = domains.changes_since(&before.domains).into_iter();
         let displaced = changed.filter_map(|host| public.endpoint(host.as_bytes()));
-        for endpoint in assigned.chain(displaced).flatten().collect::<SortedSet<_>>() {
-            let tunnels = self.serving.range((endpoint.clone(), 0)..=(endpoint.clone(), u64::MAX));
+        let keys = assigned.chain(displaced).flatten().map(RouteKey::http);
+        for key in keys.collect::<SortedSet<_>>() {
+            let tunnels = self.serving.range((key.clone(), 0)..=(key.clone(), u64::MAX));
             for conn in tunnels.map(|(_, conn)| *conn).collect::<Vec<_>>() {
-                self.send_urls(conn, &endpoint);
+                self.send_urls(conn, &key);
             }
         }
     }

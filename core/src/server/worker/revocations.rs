@@ -10,7 +10,7 @@ use crate::access::auth::index::{CLOCK_SKEW, Change, Index, Update};
 use crate::access::auth::{Grant, Revocation, Revoked, RevokedName};
 use crate::basics::id::ConnId;
 use crate::basics::wall::Wall;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, RouteKey};
 use crate::server::access::Access;
 use crate::server::connection::{Entry, Kind};
 use crate::server::message::ToNode;
@@ -141,7 +141,7 @@ impl Worker {
             return self.revoked_tunnels(&extended).filter(|agent| agent.is_serving()).count();
         }
         let Ok(endpoint) = revocation.name.text().parse::<EndpointId>() else { return 0 };
-        let keys = endpoint.tcp_key().into_iter().chain([endpoint]);
+        let keys = RouteKey::all(&endpoint).into_iter();
         keys.map(|key| self.serving.range((key.clone(), 0)..=(key, u64::MAX)).count()).sum()
     }
 

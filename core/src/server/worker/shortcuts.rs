@@ -10,7 +10,7 @@ use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::ClientHandshake;
-use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, Place, Tried, Upstream};
+use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, Place, RouteKey, Tried, Upstream};
 use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
 use crate::server::message::{PendingCall, ToNode, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
@@ -105,7 +105,7 @@ impl Worker {
             let mut its = shortcuts.iter().filter(|(_, holder)| Place::Node(*holder) == node);
             its.clone().any(fails) && (!may_substitute || its.all(fails))
         };
-        let places = self.routes.get(&call.endpoint).iter().map(|upstream| upstream.place);
+        let places = self.routes.of(&call.endpoint).iter().map(|upstream| upstream.place);
         places.filter(|place| is_doubted(*place) || !self.is_healthy(*place)).collect()
     }
 
@@ -114,8 +114,8 @@ impl Worker {
     }
 
     /// Returns the number of tunnels that this node holds for `endpoint`.
-    fn tunnels_of(&self, endpoint: &EndpointId) -> usize {
-        self.routes.get(endpoint).iter().filter(|one| !one.place.is_remote()).count()
+    fn tunnels_of(&self, endpoint: &RouteKey) -> usize {
+        self.routes.of(endpoint).iter().filter(|one| !one.place.is_remote()).count()
     }
 
     /// Offers the agent of `tunnel` a shortcut to the entry node `first`, or withdraws the offer.
@@ -131,9 +131,8 @@ impl Worker {
 
     /// Starts relaying an agent's connection to the entry node, or closes it if that is impossible.
     fn splice(&mut self, conn: ConnId, admitted: Admitted) {
-        let (now, Admitted { endpoint, answer, token, shortcut, origin, .. }) =
-            (self.clock.now(), admitted);
-        let may = self.shortcuts.may_splice(&endpoint) && self.tunnels_of(&endpoint) > 0;
+        let (now, Admitted { key, answer, token, shortcut, origin }) = (self.clock.now(), admitted);
+        let may = self.shortcuts.may_splice(&key) && self.tunnels_of(&key) > 0;
         if let Some(shortcut) =
             shortcut.filter(|one| may && self.is_healthy(Place::Node(one.first)))
             && let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|one| &mut one.kind)
@@ -148,7 +147,7 @@ impl Worker {
                 more.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());
             }
             let limits = || Arc::clone(&self.settings.limits);
-            let (host, target) = (to.to_string(), format!("/pico/v1/listener/{endpoint}"));
+            let (host, target) = (to.to_string(), format!("/pico/v1/listener/{}", key.id));
             let asks = ClientHandshake::new(now, &mut seed.roll(), &host, &target, &more, limits());
             let half = SpliceHalf::to_node(now, conn, asks, limits());
             self.conns.insert(other, Entry::new(Kind::Splice(Box::new(half))));
@@ -157,7 +156,7 @@ impl Worker {
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.kind = Kind::Splice(Box::new(half));
             }
-            self.shortcuts.splices.insert(conn, (shortcut.first, endpoint));
+            self.shortcuts.splices.insert(conn, (shortcut.first, key));
             self.count(other);
             self.touch(other);
         } else {
@@ -169,7 +168,7 @@ impl Worker {
     /// frames into a splice, so it sends the request on the endpoint's regular tunnels.
     pub(super) fn expire_splice(&mut self, conn: ConnId) {
         let Some((first, endpoint)) = self.shortcuts.splices.get(&conn).cloned() else { return };
-        for upstream in Arc::clone(&self.routes).get(&endpoint) {
+        for upstream in Arc::clone(&self.routes).of(&endpoint) {
             self.offer_shortcut(upstream.place, first, false);
         }
     }
@@ -193,7 +192,7 @@ impl Worker {
     /// now, or `false` to wait for a route update.
     pub(super) fn reroute_lost(&self, holder: Boot, call: &mut PendingCall, waited: bool) -> bool {
         let place = Place::Node(holder);
-        let mut others = self.routes.get(&call.endpoint).iter().filter(|one| one.place != place);
+        let mut others = self.routes.of(&call.endpoint).iter().filter(|one| one.place != place);
         let better = others.clone().any(|one| self.is_healthy(one.place));
         if waited {
             let last = Tried { place, failure: Failure::Unreached };

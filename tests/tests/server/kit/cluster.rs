@@ -117,7 +117,7 @@ impl Cluster {
     fn put(&mut self, node: usize, endpoint: &str, to: Boot, weight: u32) {
         let upstream = Upstream { place: Place::Node(to), weight };
         let change = Change::Put(endpoint.parse().unwrap(), upstream);
-        self.nodes[node].write_to(Address::Node, Message::Node(ToNode::Changed(change)));
+        self.nodes[node].write_to(Address::Node, Message::Node(ToNode::Changed(change.into())));
     }
 
     /// Connects an agent to a node without adding routes at the other nodes. Returns the agent's

@@ -1,8 +1,7 @@
 //! The optional metrics by endpoint.
 
 use super::{MetricWriter, encode_counter};
-use pico_core::internal::server::TrafficCounts;
-use pico_core::routing::EndpointId;
+use pico_core::internal::server::{RouteKey, TrafficCounts};
 use prometheus_client::encoding::NoLabelSet;
 use prometheus_client::metrics::MetricType;
 use prometheus_client::registry::Unit;
@@ -12,7 +11,7 @@ use std::time::Duration;
 /// Encodes the counters of each endpoint. The list is empty if these metrics are disabled.
 pub(super) fn write(
     page: &mut MetricWriter<'_>,
-    all: &[(Option<EndpointId>, TrafficCounts)],
+    all: &[(Option<RouteKey>, TrafficCounts)],
 ) -> Result {
     if all.is_empty() {
         return Ok(());
@@ -52,11 +51,8 @@ pub(super) fn write(
 }
 
 /// Returns the labels for a routing key. The Prometheus Operator reserves the label `endpoint`.
-fn labels(key: Option<&EndpointId>) -> [(&'static str, &str); 2] {
-    let (name, protocol) = match key {
-        Some(key) => key.tcp_name().map_or((key.as_str(), "http"), |name| (name, "tcp")),
-        None => ("~other", "any"),
-    };
+fn labels(key: Option<&RouteKey>) -> [(&'static str, &str); 2] {
+    let (name, protocol) = key.map_or(("~other", "any"), |it| (it.id.as_str(), it.protocol.name()));
     [("endpoint_id", name), ("protocol", protocol)]
 }
 

@@ -5,7 +5,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::basics::wall::Wall;
-use crate::cluster::management::{Registry, epoch, owner_of_key};
+use crate::cluster::management::{Registry, epoch};
 use crate::cluster::records::{self, Kind, WriteError};
 use crate::proxy::traffic::{Batch, Totals};
 use alloc::format;
@@ -46,7 +46,7 @@ impl Ledger {
     pub(crate) fn add(&mut self, now: Instant, wall: Wall, batch: &Batch, registry: &Registry) {
         self.next_step = self.next_step.max(now);
         for (key, totals) in batch.usage() {
-            let name = owner_of_key(key);
+            let name = key.id.tenant_name();
             if let Some(tenant) = registry.tenant(name) {
                 let day = wall.as_unix() / DAY_SECONDS;
                 let account = Account { day, tenant: name.into(), epoch: tenant.epoch };

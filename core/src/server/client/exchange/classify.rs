@@ -7,6 +7,7 @@ use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
 use crate::protocols::http2;
 use crate::proxy::call::Record;
+use crate::routing::RouteKey;
 use crate::server::admit::{self, Refusal};
 use crate::server::client::vary::Vary;
 use crate::server::client::{Client, forward, max_forwards, redirect};
@@ -86,7 +87,7 @@ impl Exchange {
         };
         let endpoint = endpoint.and_then(admit::public);
         self.open(client, end, upgrade, record);
-        self.describe(endpoint.as_ref().ok().cloned(), head.target());
+        self.describe(endpoint.clone().ok().map(RouteKey::http), head.target());
         let (endpoint, own_response) = match hops {
             Ok(response) => (endpoint, response.map(Box::new)),
             Err(reason) => (Err(reason), None),

@@ -11,6 +11,7 @@ use crate::protocols::http2;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::answer;
 use crate::proxy::call::{self, Placement, Response};
+use crate::routing::RouteKey;
 use crate::server::access::Access;
 use crate::server::client::Client;
 use crate::server::client::forward::{self, RequestContext};
@@ -41,7 +42,7 @@ impl Exchange {
                 if let Some(access) = access {
                     head.fields.push(rules::USER.as_bytes(), access.user().as_bytes());
                 }
-                let key = endpoint.tcp_key().expect("admission has validated the ID");
+                let key = RouteKey::tcp(endpoint);
                 return call.begin(client.clock.now(), key, *head, false, &mut client.call_actions);
             }
         };
@@ -72,7 +73,13 @@ impl Exchange {
         if let Some(login) = login {
             login.write_user(&mut head.fields);
         }
-        call.begin(client.clock.now(), endpoint, head, end, &mut client.call_actions);
+        call.begin(
+            client.clock.now(),
+            RouteKey::http(endpoint),
+            head,
+            end,
+            &mut client.call_actions,
+        );
     }
 
     /// Returns the next stream event for the client. `Credit` allows more of the request body, and

@@ -48,7 +48,7 @@ impl Exchange {
         match agent.token.clone() {
             Ok(Some(token)) => {
                 let owner = Owner::at(client.peer.ip());
-                let check = self.present((Port::Upstream, token), &agent.admitted.endpoint, owner);
+                let check = self.present((Port::Upstream, token), &agent.admitted.key.id, owner);
                 self.suspend(client, check, Suspended::Registration(agent));
             }
             other => self.finish_registration(client, *agent, other.map(|_| None)),

@@ -7,7 +7,7 @@ use crate::protocols::resume::handshake::Request;
 use crate::protocols::rpc::Word;
 use crate::protocols::tcp::call::{self, Origin};
 use crate::proxy::call::Record;
-use crate::routing::EndpointId;
+use crate::routing::{EndpointId, RouteKey};
 use crate::server::admit::TcpRequest;
 use crate::server::client::{Client, forward};
 use alloc::boxed::Box;
@@ -33,7 +33,7 @@ impl Exchange {
         record.client = origin.client.or(Some(peer.ip().to_canonical()));
         record.resumes = resumption.is_some_and(Request::resumes);
         self.open(client, false, true, record);
-        self.describe(endpoint.as_ref().ok().and_then(EndpointId::tcp_key), b"");
+        self.describe(endpoint.clone().ok().map(RouteKey::tcp), b"");
         let mut request =
             call::request(endpoint.as_ref().map_or("", EndpointId::as_str), origin, &id);
         if let Some(resumption) = resumption {

@@ -4,7 +4,7 @@ use super::*;
 use crate::basics::id::{ConnIds, Side, WorkerId};
 use crate::basics::seed::Seed;
 use crate::basics::varint::{narrow, wide};
-use crate::routing::EndpointId;
+use crate::routing::{RouteChange, RouteKey};
 
 /// One node's rebalancer, together with the true state to compare it with.
 struct Node {
@@ -12,7 +12,7 @@ struct Node {
     routes: Routes,
     ids: ConnIds,
     /// The node's tunnels, each with the endpoint that it serves.
-    held: Vec<(EndpointId, Place)>,
+    held: Vec<(RouteKey, Place)>,
 }
 
 impl Node {
@@ -21,16 +21,16 @@ impl Node {
         Self { balance, routes: Routes::new(), ids, held: Vec::new() }
     }
 
-    fn change(&mut self, now: Instant, change: &Change) {
+    fn change(&mut self, now: Instant, change: &RouteChange) {
         self.balance.apply(&mut self.routes, change);
         self.balance.schedule_check(now);
     }
 
     /// Connects an agent to `worker`, and reports the same change `times` times.
-    fn connect(&mut self, now: Instant, worker: usize, endpoint: EndpointId, times: u64) {
+    fn connect(&mut self, now: Instant, worker: usize, endpoint: RouteKey, times: u64) {
         let worker = WorkerId(u16::try_from(worker).expect("small count fits"));
         let place = Place::Tunnel { worker, conn: self.ids.issue() };
-        let put = Change::Put(endpoint.clone(), Upstream { place, weight: 1 });
+        let put = RouteChange { key: endpoint.clone(), place, weight: Some(1) };
         for _ in 0..times {
             self.change(now, &put);
         }
@@ -49,7 +49,7 @@ impl Node {
             return false;
         }
         let (endpoint, place) = self.held.swap_remove(any(dice, self.held.len()));
-        self.change(now, &Change::Remove(endpoint, place));
+        self.change(now, &RouteChange { key: endpoint, place, weight: None });
         true
     }
 
@@ -57,7 +57,7 @@ impl Node {
     /// routing table.
     fn check(&self) {
         let all = |count: fn(&[Upstream]) -> u64| -> u64 {
-            (0..20).map(|at| count(self.routes.get(&endpoint(at)))).sum()
+            (0..20).map(|at| count(self.routes.of(&endpoint(at)))).sum()
         };
         assert_eq!(self.balance.own, all(|upstreams| rounded(local(upstreams))));
         assert_eq!(self.balance.others.values().sum::<u64>(), all(remote));
@@ -81,16 +81,13 @@ fn remote(upstreams: &[Upstream]) -> u64 {
 
 /// Returns a route change that adds another node as an upstream of an endpoint, with the given
 /// weight.
-fn elsewhere(boot: u64, number: u64, weight: u32) -> Change {
-    let (endpoint, place) = (endpoint(number), Place::Node(Boot(boot)));
-    match weight {
-        0 => Change::Remove(endpoint, place),
-        weight => Change::Put(endpoint, Upstream { place, weight }),
-    }
+fn elsewhere(boot: u64, number: u64, weight: u32) -> RouteChange {
+    let (key, place) = (endpoint(number), Place::Node(Boot(boot)));
+    RouteChange { key, place, weight: (weight > 0).then_some(weight) }
 }
 
-fn endpoint(number: u64) -> EndpointId {
-    EndpointId::parse(alloc::format!("e{number}").as_bytes()).expect("valid endpoint ID")
+fn endpoint(number: u64) -> RouteKey {
+    alloc::format!("e{number}").parse().expect("valid endpoint ID")
 }
 
 fn any(dice: &mut Dice, count: usize) -> usize {
@@ -211,7 +208,7 @@ fn rebalancing_converges_with_no_node_far_above_its_share() {
 /// Simulates gossip: delivers each node's upstream counts to all other nodes.
 fn gossip_counts(nodes: &mut [Node], now: Instant) {
     for (from, number) in (0..nodes.len()).flat_map(|from| (0..20).map(move |at| (from, at))) {
-        let own = local(nodes[from].routes.get(&endpoint(number)));
+        let own = local(nodes[from].routes.of(&endpoint(number)));
         let change = elsewhere(wide(from) + 1, number, weight_of(own).into());
         for (_, node) in nodes.iter_mut().enumerate().filter(|(to, _)| *to != from) {
             node.change(now, &change);

@@ -10,7 +10,7 @@ impl AgentConnection {
     /// Reports a change, unless the tunnel is a shortcut.
     pub(super) fn report(&mut self, change: TunnelChange) {
         if let Some(registration) = self.registration.as_ref().filter(|it| it.holder.is_none()) {
-            self.actions.push_back(Report::Tunnel(registration.endpoint.clone(), change).into());
+            self.actions.push_back(Report::Tunnel(registration.key.id.clone(), change).into());
         }
     }
 
@@ -41,7 +41,7 @@ impl AgentConnection {
             && registration.holder.is_none()
         {
             let event = Event::TokenEnded {
-                endpoint: registration.endpoint.clone(),
+                endpoint: registration.key.id.clone(),
                 peer: self.peer,
                 subject: registration.subject().into(),
                 revoked: cause == Cause::TokenRevoked,

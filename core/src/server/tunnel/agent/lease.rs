@@ -28,7 +28,7 @@ impl AgentConnection {
             self.waiting.take_if(is_asked).map(|waiting| *waiting)
         {
             let subject = access.as_ref().map_or_else(|_| String::new(), |one| one.name().into());
-            match access.and_then(|access| access.unexpired(now)?.to(&admitted.endpoint)) {
+            match access.and_then(|access| access.unexpired(now)?.to(&admitted.key.id)) {
                 Ok(access) => {
                     admitted.token = Some((token, access));
                     self.claim(now, admitted);
@@ -45,8 +45,7 @@ impl AgentConnection {
             let may_follow = |lease: &Lease, access: &Access| {
                 !lease.is_over() && (!counted || lease.access().subject() == access.subject())
             };
-            if let Ok(access) =
-                access.and_then(|one| one.unexpired(now)?.to(&registration.endpoint))
+            if let Ok(access) = access.and_then(|one| one.unexpired(now)?.to(&registration.key.id))
                 && registration
                     .lease
                     .as_deref()
@@ -80,11 +79,11 @@ impl AgentConnection {
     pub(in crate::server) fn credentials(&self) -> Option<(&EndpointId, &Token, &Access)> {
         if let Some(Waiting::Quotas(admitted)) = self.waiting.as_deref() {
             let (token, access) = admitted.token.as_ref()?;
-            return Some((&admitted.endpoint, token, access));
+            return Some((&admitted.key.id, token, access));
         }
         let registration = self.registration.as_ref()?;
         let (token, lease) = registration.lease.as_deref()?;
-        Some((&registration.endpoint, token, lease.access()))
+        Some((&registration.key.id, token, lease.access()))
     }
 
     /// Closes the tunnel, or refuses the registration, because its token is no longer accepted.

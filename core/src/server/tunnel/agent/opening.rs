@@ -9,13 +9,13 @@ use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
-use crate::cluster::management::owner;
 use crate::interface::host::Port;
 use crate::interface::note::Note;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::server as http1;
 use crate::protocols::tcp;
 use crate::proxy::answer;
+use crate::routing::Protocol;
 use crate::server::access::Lease;
 use crate::server::check::Check;
 use crate::server::connection::{Action, Admitted};
@@ -73,7 +73,7 @@ impl AgentConnection {
             let reply = answer::error_with_message(Reason::Overloaded, &PENDING, "");
             return self.postpone(now, &admitted, (Reason::Overloaded, Cause::Overloaded), reply);
         }
-        if registry.suspends(&admitted.endpoint) {
+        if registry.suspends(&admitted.key.id) {
             let why = (Reason::Forbidden, Cause::TenantSuspended);
             return self.postpone(now, &admitted, why, suspension());
         }
@@ -82,9 +82,8 @@ impl AgentConnection {
         // The upstream port has already counted its connections when it accepted them.
         let connection = options.connection_claim(settings, Port::Upstream, self.peer.ip());
         let mut claims = Vec::from_iter(connection.filter(|_| admitted.origin.on_proxy_port));
-        claims.extend(settings.quotas.tunnel(&admitted.endpoint, subject));
-        if claims.is_empty() && registry.tunnel_limits(owner(admitted.endpoint.as_str())).is_none()
-        {
+        claims.extend(settings.quotas.tunnel(&admitted.key.id, subject));
+        if claims.is_empty() && registry.tunnel_limits(admitted.key.id.tenant_name()).is_none() {
             return self.register(now, admitted);
         }
         let endpoint = admitted.key.clone();
@@ -116,16 +115,15 @@ impl AgentConnection {
         if admitted.shortcut.is_some_and(|it| it.first != self.admission.settings.boot) {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
-        let Admitted { endpoint, key, answer, token, shortcut, origin } = admitted;
+        let Admitted { key, answer, token, shortcut, origin } = admitted;
         let Some(mut handshake) = self.stage.take_handshake() else { return };
-        if key.tcp_name().is_some() {
+        if key.protocol == Protocol::Tcp {
             handshake.limits = Arc::new(tcp::tunnel_limits(&self.admission.settings.limits));
         }
         let tunnel =
             handshake.into_tunnel(now, answer, &self.admission.settings.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
         self.registration = Some(Box::new(Registration {
-            endpoint,
             key,
             holder: shortcut.map(|shortcut| shortcut.holder),
             serves: false,
@@ -187,7 +185,7 @@ impl AgentConnection {
         subject: &str,
     ) {
         self.actions.extend(admitted.refusal(token, reason));
-        let (endpoint, subject, peer) = (admitted.endpoint.to_string(), subject.into(), self.peer);
+        let (endpoint, subject, peer) = (admitted.key.id.to_string(), subject.into(), self.peer);
         let note = Note::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
         self.refuse_with(now, answer::error_response(reason, ""), note);
     }
@@ -203,7 +201,7 @@ impl AgentConnection {
         let (token, subject) =
             admitted.token.as_ref().map(|(it, access)| (it, access.name())).unzip();
         self.actions.extend(admitted.refusal_with_cause(token, reason, Some(cause)));
-        let (endpoint, subject) = (admitted.endpoint.to_string(), subject.unwrap_or("").into());
+        let (endpoint, subject) = (admitted.key.id.to_string(), subject.unwrap_or("").into());
         let note = Note::AgentRefused { endpoint, subject, peer: self.peer, reason, suppressed: 0 };
         self.refuse_with(now, reply, note);
     }

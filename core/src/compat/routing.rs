@@ -1,0 +1,74 @@
+//! The released interface of the routing table, in which an [`EndpointId`] is an encoded routing key.
+
+use crate::routing::routes::Route;
+use crate::routing::{EndpointId, Place, Protocol, RouteChange, RouteKey, Routes, Upstream};
+
+/// A change to the routing table.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Change {
+    /// Adds an upstream to an endpoint, or updates the upstream with the same target.
+    Put(EndpointId, Upstream),
+    /// Removes the upstream with this target from an endpoint.
+    Remove(EndpointId, Place),
+}
+
+impl From<Change> for RouteChange {
+    fn from(change: Change) -> Self {
+        let (key, place, weight) = match change {
+            Change::Put(key, Upstream { place, weight }) => (key, place, Some(weight)),
+            Change::Remove(key, place) => (key, place, None),
+        };
+        Self { key: RouteKey::decode(key), place, weight }
+    }
+}
+
+impl From<RouteChange> for Change {
+    fn from(RouteChange { key, place, weight }: RouteChange) -> Self {
+        let key = key.encode().into_owned();
+        let Some(weight) = weight else { return Self::Remove(key, place) };
+        Self::Put(key, Upstream { place, weight })
+    }
+}
+
+impl Routes {
+    /// Returns the upstreams that serve `endpoint`.
+    pub fn get(&self, endpoint: &EndpointId) -> &[Upstream] {
+        self.of(&RouteKey::decode(endpoint.clone()))
+    }
+
+    /// Iterates over all endpoints and their upstreams.
+    pub fn iter(&self) -> impl Iterator<Item = (&EndpointId, &[Upstream])> {
+        self.entries().map(released)
+    }
+
+    /// Iterates in order over the endpoints that sort after `after`, and their upstreams.
+    pub fn after<'a>(
+        &'a self,
+        after: Option<&EndpointId>,
+    ) -> impl Iterator<Item = (&'a EndpointId, &'a [Upstream])> + use<'a> {
+        self.entries_after(after.cloned().map(RouteKey::decode).as_ref()).map(released)
+    }
+
+    /// Applies one change to the table.
+    pub fn apply(&mut self, change: &Change) {
+        self.update(&change.clone().into());
+    }
+}
+
+fn released<'a>((key, route): (&'a RouteKey, &'a Route)) -> (&'a EndpointId, &'a [Upstream]) {
+    (route.encoded.as_ref().unwrap_or(&key.id), &route.upstreams)
+}
+
+impl EndpointId {
+    /// Returns the reserved ID under which nodes route the TCP endpoint with this ID, if it can exist.
+    #[doc(hidden)]
+    pub fn tcp_key(&self) -> Option<Self> {
+        Some(RouteKey::new(Protocol::Tcp, self.clone()).ok()?.encode().into_owned())
+    }
+
+    /// If this is the [routing key](Self::tcp_key) of a TCP endpoint, returns that endpoint's ID.
+    #[doc(hidden)]
+    pub fn tcp_name(&self) -> Option<&str> {
+        self.as_str().strip_prefix(Protocol::Tcp.prefix())
+    }
+}

@@ -1,0 +1,132 @@
+//! Routing keys, which keep endpoints with the same ID and different protocols apart.
+
+use super::endpoint::{BYTES_MAX, EndpointId};
+use crate::basics::reason::Reason;
+use alloc::borrow::Cow;
+use blake2::{Blake2s256, Digest as _};
+use data_encoding::HEXLOWER;
+
+/// The protocol that an endpoint serves.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Protocol {
+    /// Requests, including those that upgrade their connection.
+    Http,
+    /// Connections (`spec/tcp.md`).
+    Tcp,
+}
+
+/// What a call is routed by. Tokens, rules, quotas and the history use only the ID.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
+pub struct RouteKey {
+    /// The protocol. It is the first field, so that keys sort like their encodings.
+    pub protocol: Protocol,
+    /// The ID that users know.
+    pub id: EndpointId,
+}
+
+/// Identifies an endpoint after the prefix of a directory entry's name. This is the encoded routing
+/// key, or `~` and its digest if the key leaves no room for a prefix of four bytes.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct ShortKey(pub(crate) EndpointId);
+
+impl Protocol {
+    pub(crate) const ALL: [Self; 2] = [Self::Http, Self::Tcp];
+
+    /// Returns the name used in the status API and in metric labels.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Http => "http",
+            Self::Tcp => "tcp",
+        }
+    }
+
+    /// Returns what precedes the ID in an encoded key.
+    pub(crate) const fn prefix(self) -> &'static str {
+        match self {
+            Self::Http => "",
+            Self::Tcp => "~tcp~",
+        }
+    }
+}
+
+impl RouteKey {
+    /// Creates a key, unless the ID is reserved or too long for the protocol.
+    pub fn new(protocol: Protocol, id: EndpointId) -> Result<Self, Reason> {
+        let fits = id.is_public() && protocol.prefix().len() + id.0.len() <= BYTES_MAX;
+        if fits { Ok(Self { protocol, id }) } else { Err(Reason::InvalidEndpoint) }
+    }
+
+    pub(crate) const fn http(id: EndpointId) -> Self {
+        Self { protocol: Protocol::Http, id }
+    }
+
+    /// Creates the key of an ID that [`new`](Self::new) has accepted.
+    pub(crate) const fn tcp(id: EndpointId) -> Self {
+        Self { protocol: Protocol::Tcp, id }
+    }
+
+    /// Returns the keys to look up for an ID, one for each protocol.
+    pub(crate) fn all(id: &EndpointId) -> [Self; Protocol::ALL.len()] {
+        Protocol::ALL.map(|protocol| Self { protocol, id: id.clone() })
+    }
+
+    /// Returns the form that gossip, links, cursors and released types use.
+    pub fn encode(&self) -> Cow<'_, EndpointId> {
+        match self.protocol.prefix() {
+            "" => Cow::Borrowed(&self.id),
+            prefix => Cow::Owned(EndpointId([prefix, &self.id.0].concat().into())),
+        }
+    }
+
+    /// Reverses [`encode`](Self::encode).
+    pub fn decode(encoded: EndpointId) -> Self {
+        let mut others = Protocol::ALL.into_iter().filter(|it| *it != Protocol::Http);
+        match others.find_map(|it| Some((it, encoded.0.strip_prefix(it.prefix())?))) {
+            Some((protocol, id)) => Self { protocol, id: EndpointId(id.into()) },
+            None => Self::http(encoded),
+        }
+    }
+}
+
+/// Parses the encoded form.
+impl core::str::FromStr for RouteKey {
+    type Err = Reason;
+
+    fn from_str(text: &str) -> Result<Self, Reason> {
+        text.parse().map(Self::decode)
+    }
+}
+
+impl ShortKey {
+    pub(crate) fn of(key: &RouteKey) -> Self {
+        let key = key.encode();
+        if key.0.len() + 4 <= BYTES_MAX {
+            return Self(key.into_owned());
+        }
+        Self(EndpointId(["~", &HEXLOWER.encode(&Blake2s256::digest(&*key.0))].concat().into()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn keys_sort_like_their_encodings() {
+        let encodings = ["a", "a-b", "z", "~tcp~a", "~tcp~a-b", "~tcp~z"];
+        let keys = encodings.map(|text| text.parse::<RouteKey>().unwrap());
+        assert!(encodings.is_sorted() && keys.is_sorted());
+        for (key, text) in keys.iter().zip(encodings) {
+            assert!(key.id.is_public());
+            assert_eq!(key.encode().as_str(), text);
+        }
+    }
+
+    #[test]
+    fn an_id_must_leave_room_for_its_prefix() {
+        let fits = |protocol, id: &str| RouteKey::new(protocol, id.parse().unwrap()).is_ok();
+        assert!(fits(Protocol::Http, &"x".repeat(128)) && fits(Protocol::Tcp, &"x".repeat(123)));
+        assert!(!fits(Protocol::Tcp, &"x".repeat(124)) && !fits(Protocol::Http, "~tcp~a"));
+    }
+}
