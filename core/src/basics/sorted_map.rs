@@ -164,6 +164,12 @@ impl<K: Ord, V> SortedMap<K, V> {
         None
     }
 
+    /// Inserts a value, or removes the key if there is none. Returns the previous value.
+    pub(crate) fn set(&mut self, key: K, value: Option<V>) -> Option<V> {
+        let Some(value) = value else { return self.remove(&key) };
+        self.insert(key, value)
+    }
+
     pub(crate) fn entry(&mut self, key: K) -> Entry<'_, K, V> {
         Entry { found: self.search(&key), map: self, key }
     }

@@ -4,9 +4,9 @@
 //! (`spec/routing.md`).
 
 use super::key::{RouteKey, ShortKey};
-use super::routes::{Place, Routes, Upstream, shard_of};
+use super::routes::{Place, Routes, Upstream};
+use crate::basics::shared_map::SharedMap;
 use crate::basics::sorted_map::SortedMap;
-use alloc::sync::Arc;
 
 /// The state that an agent reports for a tunnel.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -33,26 +33,15 @@ impl AgentState {
 }
 
 /// The number of available tunnels behind each target that has unavailable ones.
-///
-/// The table is sharded, so that a change copies only a small part of it.
-pub(super) type Availability = SortedMap<usize, Arc<SortedMap<ShortKey, Targets>>>;
+pub(super) type Availability = SharedMap<Targets>;
 type Targets = SortedMap<Place, u32>;
 
 impl Routes {
     /// Records how many of the tunnels behind `place` are available. `None` means all of them.
-    pub(crate) fn set_available(&mut self, key: ShortKey, place: Place, count: Option<u32>) {
-        let (number, _) = shard_of(&key.0);
-        let shard = Arc::make_mut(self.availability.entry(number).or_default());
-        let mut targets = shard.remove(&key).unwrap_or_default();
-        match count {
-            Some(count) => targets.insert(place, count),
-            None => targets.remove(&place),
-        };
-        if !targets.is_empty() {
-            shard.insert(key, targets);
-        } else if shard.is_empty() {
-            self.availability.remove(&number);
-        }
+    pub(crate) fn set_available(&mut self, key: &ShortKey, place: Place, count: Option<u32>) {
+        let mut targets = self.availability.get(key.0.as_str()).cloned().unwrap_or_default();
+        targets.set(place, count);
+        self.availability.set(key.0.as_str(), Some(targets).filter(|all| !all.is_empty()));
     }
 
     /// Returns the availability of the targets of `endpoint`.
@@ -60,8 +49,7 @@ impl Routes {
         if self.availability.is_empty() {
             return Available(None);
         }
-        let key = ShortKey::of(endpoint);
-        Available(self.availability.get(&shard_of(&key.0).0).and_then(|shard| shard.get(&key)))
+        Available(self.availability.get(ShortKey::of(endpoint).0.as_str()))
     }
 }
 
@@ -99,10 +87,10 @@ mod tests {
             let [this, other]: [RouteKey; 2] =
                 ["a", "b"].map(|last| ("x".repeat(length - 1) + last).parse().unwrap());
             let (key, mut routes) = (ShortKey::of(&this), Routes::new());
-            routes.set_available(key.clone(), place, Some(0));
+            routes.set_available(&key, place, Some(0));
             assert!(!routes.availability(&this).includes(place));
             assert!(routes.availability(&other).includes(place));
-            routes.set_available(key, place, None);
+            routes.set_available(&key, place, None);
             assert_eq!(routes, Routes::new());
         }
     }

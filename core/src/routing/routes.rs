@@ -99,7 +99,7 @@ impl Routes {
             groups: alloc::vec![group; FAN],
             count: 0,
             shortcuts: Arc::default(),
-            availability: Availability::new(),
+            availability: Availability::default(),
         }
     }
 
@@ -159,12 +159,8 @@ impl Routes {
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
         let shard = shard.expect("group and shard indexes are less than FAN");
         self.count -= shard.len();
-        if upstreams.is_empty() {
-            shard.remove(key);
-        } else {
-            let encoded = (*encoded != key.id).then(|| encoded.into_owned());
-            shard.insert(key.clone(), Route { upstreams, encoded });
-        }
+        let encoded = (*encoded != key.id).then(|| encoded.into_owned());
+        shard.set(key.clone(), (!upstreams.is_empty()).then_some(Route { upstreams, encoded }));
         self.count += shard.len();
     }
 
@@ -180,7 +176,7 @@ impl Default for Routes {
 }
 
 /// Returns the index of an encoded key's group, and of its shard within that group.
-pub(super) fn shard_of(encoded: &EndpointId) -> (usize, usize) {
+fn shard_of(encoded: &EndpointId) -> (usize, usize) {
     let fan = u64::try_from(FAN).expect("FAN fits in u64");
     let hash = fnv1a(encoded.as_str().as_bytes());
     let below = |number: u64| usize::try_from(number % fan).expect("less than FAN");

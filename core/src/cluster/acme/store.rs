@@ -242,22 +242,22 @@ impl Store {
                 let new = decode(value).and_then(|it| Certificate::new(crypto, name, it).ok());
                 let by_ca = self.certificates.entry(name.into()).or_default();
                 let is_changed = by_ca.get(ca) != new.as_ref();
-                set(by_ca, ca, new);
+                by_ca.set(ca.into(), new);
                 return is_changed;
             }
             // Challenges are answered for every CA.
-            "claim" => set(&mut self.claims, name, decode(value).map(|claim| (claim, now))),
-            "acknowledged" => set(&mut self.acknowledgments, name, decode(value)),
+            "claim" => _ = self.claims.set(name.into(), decode(value).map(|claim| (claim, now))),
+            "acknowledged" => _ = self.acknowledgments.set(name.into(), decode(value)),
             _ if ca != self.ca => {}
-            "account" => set(&mut self.accounts, name, decode(value)),
+            "account" => _ = self.accounts.set(name.into(), decode(value)),
             "budget" => self.budget = decode(value).unwrap_or_default(),
             "attempts" => {
-                set(&mut self.attempts, name, decode(value));
+                self.attempts.set(name.into(), decode(value));
                 let order = self.attempts.get(name).and_then(|it| it.order.as_ref());
-                set(&mut self.challenges, name, order.and_then(|it| it.challenge.clone()));
+                self.challenges.set(name.into(), order.and_then(|it| it.challenge.clone()));
             }
-            "request" => set(&mut self.requests, name, decode(value)),
-            "renewal" => set(&mut self.renewals, name, decode(value)),
+            "request" => _ = self.requests.set(name.into(), decode(value)),
+            "renewal" => _ = self.renewals.set(name.into(), decode(value)),
             _ => {}
         }
         false
@@ -380,11 +380,4 @@ fn decode<T: DeserializeOwned>(value: Option<&[u8]>) -> Option<T> {
 
 fn encode<T: Serialize>(value: &T) -> Option<Bytes> {
     serde_json::to_vec(value).ok().map(Bytes::from)
-}
-
-fn set<T>(map: &mut SortedMap<String, T>, key: &str, value: Option<T>) {
-    match value {
-        Some(value) => map.insert(key.into(), value),
-        None => map.remove(key),
-    };
 }

@@ -11,10 +11,7 @@ pub(in crate::server) struct Peers(SortedMap<Boot, Support>);
 
 impl Peers {
     pub(in crate::server) fn update(&mut self, node: Boot, support: Option<Support>) {
-        match support {
-            Some(support) => self.0.insert(node, support),
-            None => self.0.remove(&node),
-        };
+        self.0.set(node, support);
     }
 
     /// Iterates over the names of the live nodes that do not enforce objects.

@@ -38,14 +38,10 @@ impl Node {
 
     fn set_agent_state(&mut self, endpoint: &RouteKey, place: Place, state: AgentState) {
         let is_available = state == AgentState::Available;
-        let before = if is_available {
-            self.health.unavailable.remove(&place)
-        } else {
-            self.health.unavailable.insert(place, state)
-        };
+        let before = self.health.unavailable.set(place, (!is_available).then_some(state));
         if is_available != before.is_none() {
             let count = (!is_available).then_some(0);
-            self.routes.set_available(ShortKey::of(endpoint), place, count);
+            self.routes.set_available(&ShortKey::of(endpoint), place, count);
             self.changed = true;
             self.advertise_availability(endpoint);
         }

@@ -425,10 +425,10 @@ impl Node {
                 self.on_upstream(&change, Self::change_elsewhere);
             }
             DirectoryEntry::Available(key, count) => {
-                self.routes.set_available(key, place, count);
+                self.routes.set_available(&key, place, count);
                 self.changed = true;
             }
-            DirectoryEntry::Protection(key, level) => self.on_protection_entry(&key, node, level),
+            DirectoryEntry::Protection(key, level) => self.on_protection(key, node, level),
             DirectoryEntry::Records(summary, true) => {
                 self.send_to_records(records::Input::Advertised(node, summary));
             }

@@ -131,18 +131,10 @@ impl Node {
     }
 
     /// Handles a change of another node's directory entry.
-    pub(super) fn on_protection_entry(
-        &mut self,
-        key: &ShortKey,
-        node: Boot,
-        protection: Option<Protection>,
-    ) {
-        match protection {
-            Some(protection) => self.precedence.nodes.insert((key.clone(), node), protection),
-            None => self.precedence.nodes.remove(&(key.clone(), node)),
-        };
-        let long = self.precedence.long_keys.get(key).cloned();
-        self.review_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0.clone())));
+    pub(super) fn on_protection(&mut self, key: ShortKey, node: Boot, level: Option<Protection>) {
+        self.precedence.nodes.set((key.clone(), node), level);
+        let long = self.precedence.long_keys.get(&key).cloned();
+        self.review_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0)));
     }
 
     /// Updates the agents' reports after the endpoint rules have changed.
@@ -237,11 +229,7 @@ impl Node {
         };
         let protection =
             upstreams.iter().filter(|place| !place.is_remote()).filter_map(entry).max();
-        let before = match protection {
-            Some(protection) => self.precedence.advertised.insert(key.clone(), protection),
-            None => self.precedence.advertised.remove(key),
-        };
-        if protection != before {
+        if self.precedence.advertised.set(key.clone(), protection) != protection {
             self.advertise(DirectoryEntry::Protection(ShortKey::of(key), protection));
         }
     }

@@ -32,11 +32,7 @@ impl Own {
     /// The writer keeps one pending entry for each endpoint whose weight differs from the log.
     pub fn set(&mut self, endpoint: &EndpointId, upstreams: u32) {
         let weight = weight_of(upstreams);
-        if weight == self.log.get(endpoint) {
-            self.pending.remove(endpoint);
-        } else {
-            self.pending.insert(endpoint.clone(), weight);
-        }
+        self.pending.set(endpoint.clone(), (weight != self.log.get(endpoint)).then_some(weight));
     }
 
     /// Appends the pending changes to the log, sorted by endpoint, and returns their sequence
