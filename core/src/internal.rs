@@ -1,5 +1,6 @@
 //! Items for Pico's own crates. They are not part of the stable API and can change in any release.
 
+pub use crate::access::auth::principal::{Principal, Role};
 pub use crate::basics::backoff::Backoff;
 
 /// The ACME client.
@@ -13,7 +14,6 @@ pub mod acme {
 
 /// The requests of the admin API.
 pub mod admin {
-    pub use crate::access::auth::read_only::{is_read_only, make_read_only};
     pub use crate::server::admin::{Caller, Operation, Renderer, Request, RequestId, Response};
     pub use crate::server::cluster_query::{ClusterJob, Job, Parameters};
     pub use crate::server::node::revocations::Edit;

@@ -14,6 +14,7 @@ use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
 use pico_core::host::{Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::Principal;
 use pico_core::internal::agent::{Agent, ListenerOptions, Options};
 use pico_core::internal::server::{Assembly, Message, ToNode, ToVerifier, ToWorker, Worker};
 use pico_core::quotas::{Quota, Quotas};
@@ -248,7 +249,8 @@ impl Setup {
             } else if let Message::Verifier(ToVerifier::Verify { port, token, .. }) = letter {
                 let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);
-                let found = Ok(Arc::new(Grant { endpoints, lasts, ..Grant::default() }));
+                let grant = Grant { endpoints, lasts, ..Grant::default() };
+                let found = Ok(Arc::new(Principal::from_grant(port, grant)));
                 let verified = Message::Worker(ToWorker::Verified { port, token, found });
                 self.nodes[at].queues.events.push_back(Input::Letter(verified));
             }

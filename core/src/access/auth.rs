@@ -8,7 +8,7 @@
 pub(crate) mod index;
 pub(crate) mod invite;
 pub(crate) mod jwt;
-pub(crate) mod read_only;
+pub(crate) mod principal;
 mod revocation;
 
 pub use crate::protocols::bearer::{TOKEN_MAX, Token};
@@ -66,16 +66,11 @@ impl Grant {
         self.subject.as_ref().and_then(RevokedName::issuer).unwrap_or_else(RevokedName::no_issuer)
     }
 
-    /// Returns whether the token is a tenant's credential. Its name is then that of the tenant.
-    #[doc(hidden)]
-    pub fn is_credential(&self) -> bool {
-        self.subject.as_ref().is_some_and(|it| it.split().1 == Some(CREDENTIAL_ISSUER))
-    }
-
     /// Returns the issuer within which the subject names one user. The cluster issues both its
     /// signed tokens and its credentials, so they share their users.
     pub(crate) fn realm(&self) -> RevokedName {
-        if self.is_credential() { RevokedName::no_issuer() } else { self.issuer() }
+        let issuer = self.issuer();
+        if issuer.split().0 == CREDENTIAL_ISSUER { RevokedName::no_issuer() } else { issuer }
     }
 
     fn revokes(&self, endpoint: &EndpointId) -> bool {
@@ -86,7 +81,7 @@ impl Grant {
 /// A pattern that matches endpoint IDs: an ID with at most one `*` wildcard, which matches any
 /// sequence of characters.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct EndpointPattern(Arc<str>);
+pub struct EndpointPattern(pub(crate) Arc<str>);
 
 impl EndpointPattern {
     /// Parses a pattern and converts it to lowercase.

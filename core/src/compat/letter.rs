@@ -1,5 +1,6 @@
 //! The released message type of a node, and its conversion to and from [`Message`].
 
+use crate::access::auth::principal::Principal;
 use crate::access::auth::{Grant, Revocation, Token};
 use crate::access::endpoints::EndpointRules;
 use crate::access::quotas::{Ruling, Usage};
@@ -232,6 +233,10 @@ macro_rules! conversions {
                         let message = ToVerifier::Verify { worker, port, token, again, registry };
                         Message::Verifier(message)
                     }
+                    (Address::Worker(_), Self::Verified { port, token, found }) => {
+                        let found = found.map(|it| Principal::from_grant(port, (*it).clone()).into());
+                        Message::Worker(ToWorker::Verified { port, token, found })
+                    }
                     // The rules are all that a released worker has of the snapshot.
                     (Address::Worker(_), Self::Endpoints(rules)) => {
                         let (rules, file_rules) = (rules.rules(), rules.rules());
@@ -252,6 +257,9 @@ macro_rules! conversions {
                     })*)*
                     Message::Verifier(ToVerifier::Verify { worker, port, token, again, .. }) => {
                         Self::Verify { worker, port, token, again }
+                    }
+                    Message::Worker(ToWorker::Verified { port, token, found }) => {
+                        Self::Verified { port, token, found: found.map(|it| it.to_grant().into()) }
                     }
                     _ => return None,
                 })
@@ -291,7 +299,6 @@ conversions! {
         [Busy = Busy (a)]
         [Shed = Shed (a)]
         [Consulted = SyncResponse { to, bytes }]
-        [Verified = Verified { port, token, found }]
         [VerifyAgain = VerifyAgain]
         [Revoked = Revoked (a)]
         [Disconnect = Disconnect (a)]

@@ -6,6 +6,7 @@ pub(crate) mod agent;
 pub(crate) mod aliases;
 pub(crate) mod letter;
 pub mod prefetch;
+mod principal;
 mod revocations;
 pub(crate) mod routing;
 pub(crate) mod rules;

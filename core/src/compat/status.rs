@@ -114,7 +114,7 @@ pub(super) fn to_node(letter: Letter) -> Option<Message> {
     let Letter::Inquire(inquiry) = letter else { return letter.into_message(Address::Node) };
     let Inquiry { by, ask, query, node } = *inquiry;
     let operation = Operation::Query(Job::Status(Box::new(StatusQuery::new(query))), node);
-    let request = Request { id: (by, ask), ..Request::new(Caller::Operator(None), operation) };
+    let request = Request { id: (by, ask), ..Request::new(Caller::Anonymous, operation) };
     Some(Message::Node(ToNode::AdminRequest(Arc::new(request))))
 }
 

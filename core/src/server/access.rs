@@ -1,5 +1,6 @@
 //! The access that a verified token grants to a connection, and when that access expires.
 
+use crate::access::auth::principal::Principal;
 use crate::access::auth::{Grant, RevokedName};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -19,7 +20,7 @@ use data_encoding::HEXLOWER;
 /// not affect it.
 #[derive(Clone, Debug)]
 pub(super) struct Access {
-    grant: Arc<Grant>,
+    principal: Arc<Principal>,
     /// When the token expires.
     expires: Instant,
     /// When the node stops accepting the token: its expiry plus `leeway`, the allowance for clock
@@ -34,10 +35,10 @@ pub(super) struct Access {
 
 impl Access {
     /// Creates the access for a token that was verified at `now`.
-    pub(super) fn new(now: Instant, grant: Arc<Grant>) -> Self {
-        let expires = now + grant.lasts;
-        let accepted_until = expires + grant.leeway;
-        Self { accepted_until, grant, expires, revoked: None, subdomains: false }
+    pub(super) fn new(now: Instant, principal: Arc<Principal>) -> Self {
+        let expires = now + principal.grant.lasts;
+        let accepted_until = expires + principal.grant.leeway;
+        Self { accepted_until, principal, expires, revoked: None, subdomains: false }
     }
 
     /// Sets whether endpoint IDs with dots are subdomains, as they are under a public URL.
@@ -69,43 +70,43 @@ impl Access {
 
     /// Returns the token's subject, which identifies its owner for quotas and revocation.
     pub(super) fn subject(&self) -> Option<&RevokedName> {
-        self.grant.subject.as_ref()
+        self.grant().subject.as_ref()
     }
 
     /// Returns the name of the token's owner as set by the issuer, or an empty string.
     pub(super) fn name(&self) -> &str {
-        &self.grant.name
+        &self.grant().name
     }
 
     /// Returns a digest that all tokens with the same issuer and subject share. A token without a
     /// subject is a user of its own.
     pub(super) fn user(&self) -> String {
-        let Grant { id, subject, name, .. } = &*self.grant;
+        let Grant { id, subject, name, .. } = self.grant();
         let owner = if name.is_empty() { id } else { subject };
-        let (issuer, owner) = (self.grant.realm(), owner.as_ref().map_or("", |it| it.split().0));
+        let (issuer, owner) = (self.grant().realm(), owner.as_ref().map_or("", |it| it.split().0));
         // A long `owner` ends in a hash that does not resist collisions, so `name` is included.
         HEXLOWER.encode(&Blake2s256::digest(format!("{}\n{owner}\n{name}", issuer.split().0)))
     }
 
     /// Returns the verified claims of the token.
     pub(super) fn grant(&self) -> &Grant {
-        &self.grant
+        &self.principal.grant
     }
 
-    /// Returns a shared reference to the verified claims.
-    pub(super) fn shared_grant(&self) -> Arc<Grant> {
-        Arc::clone(&self.grant)
+    /// Returns the token's holder.
+    pub(super) const fn principal(&self) -> &Arc<Principal> {
+        &self.principal
     }
 
     /// Returns the token's lifetime, for the history.
     pub(super) fn validity(&self) -> Validity {
-        Validity { expires: self.expires, notice: self.grant.notice }
+        Validity { expires: self.expires, notice: self.grant().notice }
     }
 
     /// Returns when the given stage of a tunnel's lease ends. The stages follow the token's expiry:
     /// valid, expired but still accepted, and no longer accepted.
     fn end_of_stage(&self, stage: Stage) -> Instant {
-        let last = self.grant.leeway.saturating_sub(FINAL_RENEWAL_LEAD);
+        let last = self.grant().leeway.saturating_sub(FINAL_RENEWAL_LEAD);
         match stage {
             Stage::Valid => self.expires,
             Stage::Renewing => self.expires + last,
@@ -115,9 +116,9 @@ impl Access {
 
     /// Returns whether the token covers `endpoint`.
     pub(super) fn allows(&self, endpoint: &EndpointId) -> bool {
-        let is_foreign = self.subdomains && self.grant.is_foreign_subdomain(endpoint);
+        let is_foreign = self.subdomains && self.grant().is_foreign_subdomain(endpoint);
         let is_revoked = self.revoked.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
-        self.grant.covers(endpoint) && !is_foreign && !is_revoked
+        self.grant().covers(endpoint) && !is_foreign && !is_revoked
     }
 
     /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.
@@ -182,7 +183,7 @@ impl Lease {
 
     /// Returns whether the token expires soon enough to warn the operator.
     pub(super) fn expires_soon(&self, now: Instant) -> bool {
-        self.access.expires <= now + self.access.grant.notice
+        self.access.expires <= now + self.access.grant().notice
     }
 
     /// Checks the token's expiry, and returns the action that the tunnel must take now, if any.
@@ -226,10 +227,12 @@ const FINAL_RENEWAL_LEAD: Duration = Duration::from_secs(10);
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::access::auth::principal::Role;
 
     fn access(lasts: u64) -> Access {
         let (lasts, leeway) = (Duration::from_secs(lasts), Duration::from_mins(1));
-        Access::new(Instant::ZERO, Arc::new(Grant { lasts, leeway, ..Grant::default() }))
+        let grant = Grant { lasts, leeway, ..Grant::default() };
+        Access::new(Instant::ZERO, Arc::new(Principal { role: Role::User, grant }))
     }
 
     fn play(lease: &mut Lease) -> Vec<(u64, Due)> {

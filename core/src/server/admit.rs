@@ -7,9 +7,9 @@
 mod credentials;
 mod endpoint;
 mod login;
+mod registration;
 mod tcp;
 
-use super::connection::{Admitted, AgentOrigin};
 use super::options::Options;
 use super::settings::Settings;
 use super::snapshot::Snapshot;
@@ -20,24 +20,21 @@ use crate::access::rebinding;
 use crate::basics::id::Boot;
 use crate::basics::limits::Limits;
 use crate::basics::reason::Reason;
-use crate::cluster::history::Introduction;
 use crate::interface::host::Port;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::framing;
 use crate::protocols::http1::server::Request;
-use crate::protocols::protection::{self, Protection};
-use crate::protocols::resume::handshake::Secret;
-use crate::protocols::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, call};
+use crate::protocols::tcp::call;
 use crate::protocols::tunnel::node;
 use crate::protocols::ws;
 use crate::routing::{EndpointId, HEADER, Protocol, RouteKey};
 use alloc::sync::Arc;
 use bytes::Bytes;
-use core::net::IpAddr;
 pub(super) use credentials::Credentials;
 pub(super) use endpoint::{Refusal, check_request};
 use http::Method;
 pub(super) use login::{Visit, Visitor};
+pub(super) use registration::{Admitted, AgentOrigin};
 pub(super) use tcp::{TcpRequest, Way};
 
 /// The per-connection state that determines whether requests are accepted: limits, drain status and
@@ -103,66 +100,9 @@ impl Admission {
         if self.draining { Reason::Draining } else { Reason::NoUpstream }
     }
 
-    /// Returns whether a request on the proxy port is an agent registration. A request with the
-    /// endpoint header is always proxied to that endpoint, whatever its path.
-    pub(super) fn is_registration(&self, head: &RequestHead) -> bool {
-        self.settings.agents_at_proxy
-            && head.target().starts_with(LISTENER_PATH)
-            && !self.options.selects_by_header(&head.fields)
-    }
-
     /// Returns whether the admin port accepts the host to which a request is addressed.
     pub(super) fn allows_admin_host(&self, head: &RequestHead) -> bool {
         self.options.admin_hosts.as_ref().is_none_or(|names| rebinding::is_allowed(head, names))
-    }
-
-    /// Returns the routing key of a registration that is refused because the node is draining.
-    pub(super) fn returning_agent(&self, head: &RequestHead) -> Option<RouteKey> {
-        self.draining.then(|| registered_endpoint(head))?.ok().map(|(key, _)| key)
-    }
-
-    /// Validates an agent's registration request. The token is checked separately.
-    pub(super) fn registration(
-        &self,
-        request: &Request,
-        port: Port,
-        peer: IpAddr,
-    ) -> Result<Admitted, Reason> {
-        let (key, is_private) = registered_endpoint(&request.head)?;
-        if is_private && !self.settings.tokens.contains(&Port::Upstream) {
-            return Err(Reason::InvalidEndpoint);
-        }
-        let mut answer = self.tunnel(request)?;
-        if !self.is_standalone() {
-            node::push_boot(&mut answer.fields, self.settings.boot);
-        }
-        let shortcut = super::shortcuts::granted(&self.settings, &request.head.fields);
-        let shortcut = shortcut.filter(|_| key.protocol == Protocol::Http);
-        if let Some(shortcut) = shortcut {
-            shortcut.push(&mut answer.fields);
-        }
-        let wants_reports =
-            shortcut.is_none() && request.head.fields.get(protection::REPORTS).is_some();
-        if wants_reports {
-            answer.fields.push(protection::REPORTS.as_bytes(), b"1");
-        }
-        if self.snapshot.login.is_some() {
-            crate::access::login::wire::announce(&mut answer.fields);
-        }
-        let origin = AgentOrigin {
-            address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
-            on_proxy_port: port == Port::Proxy,
-            introduction: Introduction::read(&request.head.fields),
-            private: is_private,
-            listener: Secret::read(&request.head.fields).map(Secret::digest),
-            protection: match (is_private, key.protocol) {
-                (true, _) => Protection::Exclusive,
-                (false, Protocol::Tcp) => Protection::Unstated,
-                (false, Protocol::Http) => Protection::read(&request.head.fields),
-            },
-            wants_reports,
-        };
-        Ok(Admitted { key, answer, token: None, shortcut, origin })
     }
 
     /// Returns whether the connection exceeds the connection limit or a quota.
@@ -249,17 +189,6 @@ impl Admission {
     }
 }
 
-/// Returns the routing key that a registration request names, and whether the path is
-/// that of a private TCP endpoint.
-fn registered_endpoint(head: &RequestHead) -> Result<(RouteKey, bool), Reason> {
-    let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
-    let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
-    let private = endpoint.strip_suffix(PRIVATE_SUFFIX.as_bytes());
-    let tcp = private.or_else(|| endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes()));
-    let protocol = if tcp.is_some() { Protocol::Tcp } else { Protocol::Http };
-    Ok((RouteKey::new(protocol, EndpointId::parse(tcp.unwrap_or(endpoint))?)?, private.is_some()))
-}
-
 /// Returns the endpoint of a call forwarded by another node. The endpoint header must appear
 /// exactly once, because the forwarding node adds it itself.
 pub(super) fn relayed_call(head: &RequestHead) -> Result<RouteKey, Reason> {
@@ -313,6 +242,3 @@ pub(super) const RESERVE: usize = 64;
 
 /// The header that carries a client's Pico token when `Authorization` is meant for the service.
 const TOKEN_FIELD: &str = "x-pico-authorization";
-
-/// The path prefix that agents connect to. The endpoint ID follows it.
-const LISTENER_PATH: &[u8] = b"/pico/v1/listener/";

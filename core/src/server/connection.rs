@@ -1,44 +1,32 @@
 //! The interface between a worker and its connections, independent of their protocol.
 
-use super::access::Access;
-use super::admin::{self, AdminConnection};
-use super::admit::Admission;
+use super::admin;
+use super::admit::{Admission, Admitted};
 use super::check::{Check, Decision};
-use super::client::{http1::Http1Connection, http2::Http2Connection, tcp::TcpConnection};
 use super::message::{CallId, PendingCall};
-use super::shortcuts::{self, splice::SpliceHalf};
-use super::tunnel::agent::AgentConnection;
-use super::tunnel::inbound::InboundLink;
-use super::tunnel::outbound::OutboundLink;
+use super::shortcuts;
 use crate::access::auth::{Revocation, RevokedName, Token};
-use crate::basics::id::{Boot, ConnId};
+use crate::basics::id::Boot;
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
-use crate::cluster::history::Introduction;
-use crate::interface::host::{self, Event, Interest, Port};
+use crate::interface::host::{Event, Port};
 use crate::interface::note::{Note, Why};
-use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::server::Request;
-use crate::protocols::protection::Protection;
 use crate::protocols::rpc::Word;
-use crate::protocols::tunnel::shortcut::ShortcutField;
 use crate::proxy::answer::Reply;
 use crate::proxy::call::{Call, Outcome, Placement, Remainder};
 use crate::proxy::traffic::Sample;
 use crate::routing::{AgentState, EndpointId, Place, RouteKey};
-use crate::server::snapshot::Snapshot;
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
-use core::net::IpAddr;
 use core::time::Duration;
 
 /// One connection of a worker. To add a kind of connection, implement this trait and add a variant
-/// to [`Kind`].
+/// to the worker's `Kind`.
 ///
 /// The worker may deliver inputs in any order, and polls the connection until it has no more
 /// actions before going idle. A connection ignores inputs that do not apply to it, as the default
@@ -279,35 +267,6 @@ impl Action {
 // moves about a dozen.
 const _: () = assert!(size_of::<Action>() <= 128);
 
-/// An agent registration that has passed admission.
-#[derive(Debug)]
-pub(super) struct Admitted {
-    pub(super) key: RouteKey,
-    /// The handshake response that opens the tunnel.
-    pub(super) answer: ResponseHead,
-    /// The agent's token and its permissions, if the port requires a token.
-    pub(super) token: Option<(Token, Access)>,
-    /// The shortcut that the agent has been granted, if any.
-    pub(super) shortcut: Option<ShortcutField>,
-    pub(super) origin: AgentOrigin,
-}
-
-/// Where an agent's registration comes from, and what the agent states in it.
-#[derive(Debug)]
-pub(super) struct AgentOrigin {
-    /// The agent's address, which a trusted proxy may have supplied.
-    pub(super) address: IpAddr,
-    pub(super) on_proxy_port: bool,
-    pub(super) introduction: Introduction,
-    /// Whether the tunnel accepts only calls from the user of the agent's token.
-    pub(super) private: bool,
-    /// The digest of the listener's key, which the tickets of its TCP connections name.
-    pub(super) listener: Option<crate::protocols::resume::handshake::Digest>,
-    pub(super) protection: Protection,
-    /// Whether the agent has requested access reports.
-    pub(super) wants_reports: bool,
-}
-
 /// The purpose of a connection, which determines how it is counted and in which order it is served.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Role {
@@ -343,163 +302,4 @@ pub(super) enum Step {
     Close,
     /// The other nodes have learned that this node has left.
     Leave,
-}
-
-/// A connection of any kind.
-#[derive(Debug)]
-pub(super) enum Kind {
-    /// A client connection that uses HTTP/1.
-    Http1(Box<Http1Connection>),
-    /// A client connection that uses HTTP/2.
-    Http2(Box<Http2Connection>),
-    /// A client connection to a TCP endpoint.
-    Tcp(Box<TcpConnection>),
-    /// An agent connection.
-    Agent(Box<AgentConnection>),
-    /// A connection to the admin port.
-    Admin(Box<AdminConnection>),
-    /// A link from this node to another node.
-    Outbound(Box<OutboundLink>),
-    /// A connection from another node to this node.
-    Inbound(Box<InboundLink>),
-    /// One of the two connections of a spliced shortcut.
-    Splice(Box<SpliceHalf>),
-}
-
-/// A connection together with the worker's bookkeeping for it.
-#[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) kind: Kind,
-    /// The read and write interest last reported to the driver.
-    interest: Interest,
-    /// Whether the connection is in one of the worker's queues of connections to poll.
-    pub(super) touched: bool,
-    /// The role under which the worker currently counts the connection.
-    pub(super) counted: Option<Role>,
-    /// The wall-clock time last passed to the connection.
-    wall: Option<Wall>,
-    /// The serial number of the registry last passed to the connection.
-    registry: u64,
-    /// The earliest deadline that the timer queue holds for the connection.
-    pub(super) due: Option<Instant>,
-    /// Whether the node counts the connection against a quota.
-    pub(super) quota_state: QuotaState,
-    /// The time of the last socket event.
-    pub(super) last_io: Instant,
-}
-
-/// Whether a connection is exempt from quotas, waiting for its quota check, or counted by the
-/// control plane.
-#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub(super) enum QuotaState {
-    /// No quota applies to the connection.
-    #[default]
-    Uncounted,
-    /// The node has not yet checked the per-address connection quota. The socket is not read until
-    /// it has.
-    Pending,
-    /// The node counts the connection, and must be notified when it closes.
-    Counted,
-}
-
-impl Entry {
-    /// Wraps a new connection, for which no interest has been reported to the driver yet.
-    pub(super) fn new(kind: Kind) -> Self {
-        let (interest, quota_state) = (Interest::default(), QuotaState::default());
-        let (counted, wall, due, last_io) = (None, None, None, Instant::ZERO);
-        Self {
-            kind,
-            interest,
-            touched: false,
-            counted,
-            wall,
-            registry: 0,
-            due,
-            quota_state,
-            last_io,
-        }
-    }
-
-    /// Converts an HTTP/1 client connection to another kind of client connection.
-    pub(super) fn convert(self, convert: impl FnOnce(Http1Connection) -> Kind) -> Self {
-        let kind = if let Kind::Http1(client) = self.kind { convert(*client) } else { self.kind };
-        Self { kind, wall: None, ..self }
-    }
-
-    /// Returns the connection as a trait object.
-    pub(super) fn connection(&self) -> &dyn Connection {
-        match &self.kind {
-            Kind::Http1(client) => &**client,
-            Kind::Http2(client) => &**client,
-            Kind::Tcp(client) => &**client,
-            Kind::Agent(agent) => &**agent,
-            Kind::Admin(admin) => &**admin,
-            Kind::Outbound(link) => &**link,
-            Kind::Inbound(link) => &**link,
-            Kind::Splice(half) => &**half,
-        }
-    }
-
-    /// Returns the connection as a mutable trait object.
-    pub(super) fn connection_mut(&mut self) -> &mut dyn Connection {
-        match &mut self.kind {
-            Kind::Http1(client) => &mut **client,
-            Kind::Http2(client) => &mut **client,
-            Kind::Tcp(client) => &mut **client,
-            Kind::Agent(agent) => &mut **agent,
-            Kind::Admin(admin) => &mut **admin,
-            Kind::Outbound(link) => &mut **link,
-            Kind::Inbound(link) => &mut **link,
-            Kind::Splice(half) => &mut **half,
-        }
-    }
-
-    /// Passes the worker's snapshot to the connection, if the registry has changed.
-    pub(super) fn update_registry(&mut self, snapshot: &Arc<Snapshot>) {
-        if self.registry != snapshot.registry.serial {
-            self.set_snapshot(snapshot);
-        }
-    }
-
-    #[cold]
-    pub(super) fn set_snapshot(&mut self, snapshot: &Arc<Snapshot>) {
-        self.registry = snapshot.registry.serial;
-        if let Some(admission) = self.connection_mut().admission() {
-            admission.snapshot = Arc::clone(snapshot);
-        }
-    }
-
-    /// Returns the connection after updating its wall-clock time and its registry. Use this for
-    /// inputs that may start a request or produce a response.
-    pub(super) fn updated(
-        &mut self,
-        now: Instant,
-        wall: Option<Wall>,
-        snapshot: &Arc<Snapshot>,
-    ) -> &mut dyn Connection {
-        self.update_registry(snapshot);
-        let changed = wall.filter(|_| core::mem::replace(&mut self.wall, wall) != wall);
-        let connection = self.connection_mut();
-        if let Some(wall) = changed {
-            connection.wall(now, wall);
-        }
-        connection
-    }
-
-    /// Returns the read capacity, which is 0 while the connection's quota check is pending.
-    pub(super) fn room(&self) -> usize {
-        if self.quota_state == QuotaState::Pending { 0 } else { self.connection().room() }
-    }
-
-    /// Reports changes of the connection's read and write interest to the driver.
-    pub(super) fn report_interest<L>(
-        &mut self,
-        conn: ConnId,
-        actions: &mut VecDeque<host::Action<L>>,
-    ) {
-        let mut interest = self.interest;
-        let connection = self.connection();
-        interest.tell(conn, connection.outbox(), self.room(), actions);
-        self.interest = interest;
-    }
 }

@@ -6,7 +6,8 @@ use super::cluster_query::Job;
 use super::domains::{Answer, Lookup};
 use super::snapshot::Snapshot;
 use crate::access::auth::index::Update;
-use crate::access::auth::{Grant, Revocation, RevokedName, Token};
+use crate::access::auth::principal::Principal;
+use crate::access::auth::{Revocation, RevokedName, Token};
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::access::login::Identity;
@@ -289,11 +290,11 @@ pub enum ToWorker {
         /// The token that was checked.
         token: Token,
         /// The token's permissions, or the reason why it was rejected.
-        found: Result<Arc<Grant>, Reason>,
+        found: Result<Arc<Principal>, Reason>,
     },
     /// Precedes the [`ToWorker::Verified`] for an agent's token that has a valid signature, but has
     /// expired or was revoked. Holds what the token would otherwise allow.
-    Lapsed(Token, crate::cluster::history::Cause, Arc<Grant>),
+    Lapsed(Token, crate::cluster::history::Cause, Arc<Principal>),
     /// From the driver: a TLS handshake has failed.
     HandshakeFailed(Box<crate::interface::host::HandshakeFailure>),
     /// Keys or rules have changed, so all tokens in use must be verified again.

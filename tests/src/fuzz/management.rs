@@ -10,6 +10,7 @@ use pico_core::internal::management::{CredentialCheck, Index, decode_page, recon
 use pico_core::internal::records::{self, Kind, NEVER, Record};
 use pico_core::internal::revocations;
 use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToVerifier, ToWorker, Worker};
+use pico_core::internal::{Principal, Role};
 use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Seed, Wall};
 use serde_json::Value;
@@ -127,7 +128,8 @@ impl Api {
             Message::Node(_) => self.node.handle(NOW, Input::Letter(message)),
             Message::Worker(_) => self.worker.handle(NOW, Input::Letter(message)),
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
-                let found = Ok(Arc::new(Grant { lasts: Duration::MAX, ..Grant::default() }));
+                let grant = Grant { lasts: Duration::MAX, ..Grant::default() };
+                let found = Ok(Arc::new(Principal { role: Role::Operator, grant }));
                 self.deliver(Message::Worker(ToWorker::Verified { port, token, found }));
             }
             Message::Verifier(_) | Message::Driver(_) | _ => {}

@@ -16,6 +16,7 @@ use pico_core::endpoints::EndpointRules;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::internal::Principal;
 use pico_core::internal::admin;
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::server::{
@@ -348,8 +349,11 @@ impl Subject for Worker {
                 .map(|sought| Self::message(ToWorker::RetryRouting(Box::new(sought)))),
             Step::Verified(valid) => (!self.unverified.is_empty()).then(|| {
                 let (port, token) = self.unverified.remove(0);
-                let found =
-                    if *valid { Ok(Arc::new(grant())) } else { Err(Reason::Unauthenticated) };
+                let found = if *valid {
+                    Ok(Principal::from_grant(port, grant()).into())
+                } else {
+                    Err(Reason::Unauthenticated)
+                };
                 Self::message(ToWorker::Verified { port, token, found })
             }),
             Step::Call(at, end) => self.call(*at, *end),

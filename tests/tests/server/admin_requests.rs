@@ -6,6 +6,7 @@ use crate::server::kit::{At, Rig};
 use pico_core::auth::Grant;
 use pico_core::host::{Address, Input, Port};
 use pico_core::id::WorkerId;
+use pico_core::internal::Principal;
 use pico_core::internal::admin::{Caller, Request};
 use pico_core::internal::server::{Message, ToNode, ToWorker};
 use pico_core::server::Settings;
@@ -53,7 +54,8 @@ fn bodies(rig: &mut Rig) -> Vec<Vec<u8>> {
 #[test]
 fn control_plane_receives_the_caller_identity_with_every_request() {
     let mut rig = rig(&[Port::Admin]);
-    let operator = Caller::Operator(rig.grant.clone().map(Arc::new));
+    let operator =
+        Caller::Holder(Arc::new(Principal::from_grant(Port::Admin, rig.grant.clone().unwrap())));
     for request in [
         "GET /metrics",
         "GET /status/nodes?node=n1",
@@ -69,7 +71,7 @@ fn control_plane_receives_the_caller_identity_with_every_request() {
     assert_eq!(requests(&mut rig)[0].caller, Caller::Peer);
     let mut open = self::rig(&[]);
     send(&mut open, "GET /metrics", "\r\n");
-    assert_eq!(requests(&mut open)[0].caller, Caller::Operator(None));
+    assert_eq!(requests(&mut open)[0].caller, Caller::Anonymous);
 }
 
 #[test]

@@ -11,6 +11,7 @@ use pico_core::internal::admin::Caller;
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::domains::{Answer, Lookup};
 use pico_core::internal::server::{Message, ToDriver, ToNode};
+use pico_core::internal::{Principal, Role};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use serde_json::{Value, json};
@@ -44,7 +45,8 @@ fn call_as(rig: &mut Rig, tenant: &str, line: &str, body: &str) -> (u16, Value) 
     for mut message in std::mem::take(&mut rig.unheard) {
         if let Message::Node(ToNode::AdminRequest(request)) = &mut message {
             let grant = Grant { name: tenant.into(), ..Grant::default() };
-            Arc::make_mut(request).caller = Caller::Tenant(grant.into());
+            Arc::make_mut(request).caller =
+                Caller::Holder(Principal { role: Role::Tenant, grant }.into());
         }
         rig.write_to(Address::Node, message);
     }

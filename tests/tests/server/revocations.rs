@@ -33,7 +33,7 @@ pub(crate) fn removal(subject: &str) -> Input<Message> {
 }
 
 fn edit(edit: Edit) -> Input<Message> {
-    let request = Request::new(Caller::Operator(None), Operation::Revocations(edit));
+    let request = Request::new(Caller::Anonymous, Operation::Revocations(edit));
     Input::Letter(Message::Node(ToNode::AdminRequest(Arc::new(request))))
 }
 

@@ -9,7 +9,7 @@ use crate::server::kit::{Agent, At, Rig, data};
 use crate::server::management_kit::{backup, managed, ok};
 use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
-use pico_core::internal::admin::make_read_only;
+use pico_core::internal::Role;
 use pico_core::internal::history::{Cause, Input, Observation, Stranger};
 use pico_core::internal::server::{Message, Options, ToNode};
 use pico_core::routing::PublicUrl;
@@ -184,7 +184,7 @@ fn every_route_admits_exactly_its_scopes_on_both_ports() {
             _ => scope.into(),
         };
         if scope == "read" {
-            rig.grant = rig.grant.take().map(make_read_only);
+            rig.admin_role = Role::Reader;
         }
         for (method, target, who) in routes() {
             let path = target.replace(['{', '}'], "").replace("ID", spare["id"].as_str().unwrap());

@@ -4,6 +4,7 @@ use super::AuthPort;
 use super::keys::KeySet;
 use super::rules::Rule;
 use super::source::Location;
+use pico_core::internal::Role;
 use pico_core::internal::digests::digest;
 use pico_core::internal::server::ToNode;
 use serde_json::json;
@@ -28,8 +29,7 @@ type KnownKeys = BTreeMap<*const KeySet, String>;
 
 /// Covers what decides on a token. Keys count by their URL, or by their values if they are local.
 fn rule_digest(rule: &Rule, known: &mut KnownKeys) -> String {
-    let Rule { name: _, issuer, audience, keys, algorithms, claims, endpoints, is_read_only } =
-        rule;
+    let Rule { name: _, issuer, audience, keys, algorithms, claims, endpoints, role } = rule;
     let keys = match keys.remote().map(|source| &source.at) {
         Some(Location::Url(remote)) => Some(&remote.url),
         Some(Location::File(_)) | None => {
@@ -40,5 +40,5 @@ fn rule_digest(rule: &Rule, known: &mut KnownKeys) -> String {
     let algorithms: BTreeSet<_> = algorithms.iter().map(|it| json!(it).to_string()).collect();
     let claims: BTreeSet<_> = claims.iter().map(|(claim, value)| (claim.name(), value)).collect();
     let endpoints: BTreeSet<_> = endpoints.iter().map(ToString::to_string).collect();
-    digest(&json!([issuer, audience, keys, algorithms, claims, endpoints, is_read_only]))
+    digest(&json!([issuer, audience, keys, algorithms, claims, endpoints, *role == Role::Reader]))
 }

@@ -34,9 +34,9 @@ use crate::parse::text::read_reloadable;
 use crate::sys::platform::Platform;
 use crate::sys::reload::{Change, Reloaded, read};
 use crate::sys::thread::lock;
-use pico_core::auth::Grant;
 use pico_core::gossip::Ring;
 use pico_core::host::Port;
+use pico_core::internal::Principal;
 use pico_core::internal::server::{Message, ToVerifier};
 use policy::Policy;
 use rules::Endpoints;
@@ -165,7 +165,7 @@ impl fmt::Debug for AuthPort {
 }
 
 /// A rule's name and its verdict on a token.
-pub type RuleVerdict = (String, Result<Grant, Refusal>);
+pub type RuleVerdict = (String, Result<Principal, Refusal>);
 
 /// Evaluates a token at time `now` against each rule for its issuer in a rules file. Fails if the
 /// file is invalid or the token is not a JWT.

@@ -10,9 +10,9 @@ use super::token::{self, ADMIN, ADMIN_READ};
 use jsonwebtoken::{Header, decode_header};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revoked, RevokedName, Token};
-use pico_core::internal::admin::{is_read_only, make_read_only};
 use pico_core::internal::management::CredentialError;
 use pico_core::internal::revocations::{CLOCK_SKEW, Index};
+use pico_core::internal::{Principal, Role};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -155,7 +155,7 @@ impl Policy {
         token: &Token,
         occasion: Occasion,
         revocations: &Index,
-    ) -> Result<Grant, Refusal> {
+    ) -> Result<Principal, Refusal> {
         let header = decode_header(token.as_bytes()).map_err(|_| Refusal::Malformed)?;
         let unrevoked_id = |claims: &Claims| {
             let id = token_id(claims, token.as_bytes());
@@ -165,8 +165,9 @@ impl Policy {
         if let Some((keys, audience)) = &self.own {
             match keys.verify(&header, token.as_bytes()) {
                 Ok(claims) => {
-                    let grant = own(&claims, audience, occasion)?;
-                    return Ok(Grant { id: unrevoked_id(&claims)?, ..grant });
+                    let mut holder = own(&claims, audience, occasion)?;
+                    holder.grant.id = unrevoked_id(&claims)?;
+                    return Ok(holder);
                 }
                 // Fall through to the rules: an external issuer may also use symmetric keys.
                 Err(Unverified::Signature | Unverified::UnknownKey) => {}
@@ -176,7 +177,8 @@ impl Policy {
         let claimed = claimed.map_err(|_| Refusal::Malformed)?;
         // Check revocations first, so that they apply even while the issuer's keys are unavailable.
         let id = unrevoked_id(&claimed)?;
-        Ok(Grant { id, ..self.by_rules(&header, &claimed, token, occasion)? })
+        let Principal { role, grant } = self.by_rules(&header, &claimed, token, occasion)?;
+        Ok(Principal { role, grant: Grant { id, ..grant } })
     }
 
     /// Evaluates all rules for the token's claimed issuer and merges the endpoints that they allow.
@@ -186,18 +188,18 @@ impl Policy {
         claimed: &Claims,
         token: &Token,
         occasion: Occasion,
-    ) -> Result<Grant, Refusal> {
-        let (mut granted, mut refused) = (None::<Grant>, Refusal::Unknown);
+    ) -> Result<Principal, Refusal> {
+        let (mut granted, mut refused) = (None::<Principal>, Refusal::Unknown);
         for (_, found) in
             each_rule(self.rules.candidates(claimed), header, claimed, token, occasion)
         {
             match found {
-                Ok(grant) => match &mut granted {
-                    // A token has the widest scope that any rule grants.
-                    Some(_) if is_read_only(&grant) => {}
-                    Some(all) if is_read_only(all) => *all = grant,
-                    Some(all) => all.endpoints.extend(grant.endpoints),
-                    None => granted = Some(grant),
+                Ok(holder) => match &mut granted {
+                    Some(all) => {
+                        all.role = all.role.max(holder.role);
+                        all.grant.endpoints.extend(holder.grant.endpoints);
+                    }
+                    None => granted = Some(holder),
                 },
                 // If an earlier rule failed because a key is missing, keep that error: fetching the
                 // keys may still make the token valid.
@@ -229,7 +231,7 @@ fn each_rule<'a>(
     claimed: &Claims,
     token: &Token,
     occasion: Occasion,
-) -> impl Iterator<Item = (&'a str, Result<Grant, Refusal>)> {
+) -> impl Iterator<Item = (&'a str, Result<Principal, Refusal>)> {
     // Cache the result per key set: rules often share keys, and signature checks are expensive.
     let mut known = Vec::new();
     rules.into_iter().map(move |rule| {
@@ -285,7 +287,7 @@ impl Rule {
     }
 
     /// Checks verified claims against this rule and returns what they allow.
-    fn grant(&self, claims: &Claims, occasion: Occasion) -> Result<Grant, Refusal> {
+    fn grant(&self, claims: &Claims, occasion: Occasion) -> Result<Principal, Refusal> {
         if !self.audience.iter().any(|audience| has_audience(claims, audience)) {
             return Err(Refusal::Audience(self.audience.join(" or ")));
         }
@@ -293,27 +295,27 @@ impl Rule {
         if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.is(is, claims)) {
             return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
         }
-        if self.is_read_only {
-            return Ok(make_read_only(grant));
-        }
         let endpoints = self.endpoints.iter().filter_map(|template| template.fill(claims));
-        Ok(Grant { endpoints: endpoints.collect(), ..grant })
+        Ok(Principal { role: self.role, grant: Grant { endpoints: endpoints.collect(), ..grant } })
     }
 }
 
 /// Checks the claims of a cluster-signed token and returns what they allow.
-pub(super) fn own(claims: &Claims, audience: &str, occasion: Occasion) -> Result<Grant, Refusal> {
-    if !has_audience(claims, audience) {
-        if audience == token::audience(ADMIN) && has_audience(claims, &token::audience(ADMIN_READ))
-        {
-            return check_validity(claims, occasion).map(make_read_only);
-        }
-        return Err(Refusal::Audience(audience.to_owned()));
-    }
+pub(super) fn own(
+    claims: &Claims,
+    audience: &str,
+    occasion: Occasion,
+) -> Result<Principal, Refusal> {
+    let role = match (has_audience(claims, audience), audience == token::audience(ADMIN)) {
+        (true, false) => Role::User,
+        (true, true) => Role::Operator,
+        (false, true) if has_audience(claims, &token::audience(ADMIN_READ)) => Role::Reader,
+        (false, _) => return Err(Refusal::Audience(audience.to_owned())),
+    };
     let grant = check_validity(claims, occasion)?;
     let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
     let endpoints = listed.filter_map(|one| EndpointPattern::parse(one.as_str()?).ok());
-    Ok(Grant { endpoints: endpoints.collect(), ..grant })
+    Ok(Principal { role, grant: Grant { endpoints: endpoints.collect(), ..grant } })
 }
 
 /// Returns whether the token's `aud` claim is or contains `audience`.

@@ -10,6 +10,7 @@ use crate::parse::file_name::resolve;
 use crate::parse::list::{FileErrors, Items, given, list, parse_each};
 use crate::transport::tls::ClientTls;
 use jsonwebtoken::Algorithm;
+use pico_core::internal::Role;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_saphyr::Spanned;
@@ -30,8 +31,7 @@ pub(super) struct Rule {
     /// Required claims, each with the pattern that its value must match.
     pub(super) claims: Vec<(Claim, String)>,
     pub(super) endpoints: Vec<Template>,
-    /// Whether the rule gives only read access to the admin port.
-    pub(super) is_read_only: bool,
+    pub(super) role: Role,
 }
 
 /// What a port's rules must state about endpoints.
@@ -95,15 +95,16 @@ pub(super) fn parse(
         if endpoints == Endpoints::Required && given.is_none_or(|(_, is_empty)| is_empty) {
             flaws.add(line, "endpoints is missing: list the endpoints that the rule allows".into());
         }
-        if let Some(scope) = &value.scope {
-            let at = scope.referenced.line();
-            if endpoints == Endpoints::Required {
-                flaws.add(at, "scope: applies only to the admin port; remove the key".into());
-            } else if !matches!(scope.value.as_deref(), Some("read" | "full")) {
-                flaws.add(at, "scope: expected read or full".into());
-            }
-        }
-        let rule = value.read(line, folder, &mut keys, &mut flaws);
+        let scope = value.scope.as_ref().map(|it| (it.referenced.line(), it.value.as_deref()));
+        let role = match (endpoints == Endpoints::Required, scope) {
+            (true, None) => Ok(Role::User),
+            (true, Some((at, _))) => Err((at, "applies only to the admin port; remove the key")),
+            (false, None | Some((_, Some("full")))) => Ok(Role::Operator),
+            (false, Some((_, Some("read")))) => Ok(Role::Reader),
+            (false, Some((at, _))) => Err((at, "expected read or full")),
+        };
+        let role = role.inspect_err(|(at, why)| flaws.add(*at, format!("scope: {why}")));
+        let rule = value.read(line, role.unwrap_or(Role::User), folder, &mut keys, &mut flaws);
         if let Some((at, _)) = given.filter(|_| endpoints == Endpoints::Unsupported)
             && rule.as_ref().is_some_and(|rule| !rule.endpoints.iter().any(Template::is_any))
         {
@@ -147,6 +148,7 @@ impl RawRule {
     fn read(
         self,
         line: u64,
+        role: Role,
         folder: &Path,
         loaded: &mut RuleKeys,
         flaws: &mut FileErrors,
@@ -191,7 +193,7 @@ impl RawRule {
             algorithms: algorithms.unwrap_or_default(),
             claims: claims.iter().map(|(name, is)| (Claim::new(name), is.clone())).collect(),
             endpoints: endpoints.unwrap_or_default(),
-            is_read_only: self.scope.is_some_and(|it| it.value.as_deref() != Some("full")),
+            role,
         })
     }
 

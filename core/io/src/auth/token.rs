@@ -83,7 +83,7 @@ pub fn rejection_reason(claims: &Claims, now: u64) -> Option<String> {
     let mut flaw = None;
     for port in PORTS {
         match policy::own(claims, &audience(port), policy::Occasion::first(now)) {
-            Ok(grant) if port == ADMIN || !grant.endpoints.is_empty() => return None,
+            Ok(holder) if port == ADMIN || !holder.grant.endpoints.is_empty() => return None,
             Ok(_) => flaw = Some("the token allows no endpoints".into()),
             Err(policy::Refusal::Audience(_)) => {}
             Err(why) => flaw = Some(why.to_string()),

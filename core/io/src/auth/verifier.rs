@@ -13,6 +13,7 @@ use pico_core::internal::history::Cause;
 use pico_core::internal::management::{CredentialCheck, CredentialError, Registry, is_credential};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::{Principal, Role};
 use pico_core::throttle::Throttle;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -166,7 +167,7 @@ impl Verifier {
         request: &VerifyRequest,
         again: bool,
         revocations: &Index,
-    ) -> Result<Grant, Refusal> {
+    ) -> Result<Principal, Refusal> {
         let (port, now, token) = (request.port, self.wall, token_for(request.port, &request.token));
         if is_credential(token.as_bytes()) {
             let registry = request.registry.as_deref();
@@ -177,7 +178,7 @@ impl Verifier {
         port.policy.get().verify(&token, Occasion { now, again }, revocations)
     }
 
-    fn answer(&mut self, request: VerifyRequest, found: Result<Grant, Refusal>) {
+    fn answer(&mut self, request: VerifyRequest, found: Result<Principal, Refusal>) {
         let VerifyRequest { worker, port, .. } = request;
         if let Err(why) = &found {
             let throttle = self.log_throttles.entry((port, why.category())).or_default();
@@ -197,11 +198,12 @@ impl Verifier {
 
     /// Returns what an agent's token would allow if it had not expired or been revoked. A token can
     /// be refused for these causes before its signature is checked.
-    fn lapsed(&self, request: &VerifyRequest, why: &Refusal) -> Option<(Cause, Grant)> {
+    fn lapsed(&self, request: &VerifyRequest, why: &Refusal) -> Option<(Cause, Principal)> {
         use CredentialError::{Deleted, Expired, Revoked};
         if matches!(why, Refusal::Credential(Deleted)) {
             // Without the hash, nothing proves that the token is genuine.
-            return Some((Cause::CredentialDeleted, Grant::default()));
+            let nobody = Principal { role: Role::User, grant: Grant::default() };
+            return Some((Cause::CredentialDeleted, nobody));
         }
         let expired = matches!(why, Refusal::Expired(_) | Refusal::Credential(Expired));
         let revoked = matches!(why, Refusal::Revoked(_) | Refusal::Credential(Revoked));

@@ -42,6 +42,12 @@ impl Index {
         &self.0
     }
 
+    /// Returns whether the set has a revocation of this kind.
+    pub(crate) fn has_any(&self, of: Revoked) -> bool {
+        let first = Revocation { of, name: RevokedName::new(""), at: 0, until: 0 };
+        !self.0.is_empty() && self.0.range(first..).next().is_some_and(|it| it.of == of)
+    }
+
     /// Returns whether a revocation of exactly this kind and name applies to a token that was
     /// issued at `issued`. All times are in Unix seconds.
     pub fn revokes(&self, of: Revoked, name: &RevokedName, issued: u64, now: u64) -> bool {

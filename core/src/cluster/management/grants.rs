@@ -4,6 +4,7 @@
 use super::token::{self, Claims, ISSUER};
 use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
 use crate::access::auth::index::{Index, earliest_issue};
+use crate::access::auth::principal::{Principal, Role};
 use crate::access::auth::{EndpointPattern, Grant, Revoked, RevokedName};
 use crate::basics::port::Port;
 use crate::basics::reason::Reason;
@@ -56,7 +57,7 @@ pub enum CredentialError {
 
 impl CredentialCheck<'_> {
     /// Verifies the token of a credential, and returns what it allows.
-    pub fn verify(&self, token: &[u8]) -> Result<Grant, CredentialError> {
+    pub fn verify(&self, token: &[u8]) -> Result<Principal, CredentialError> {
         let Claims { tenant, id, issued } = Claims::read(token).ok_or(CredentialError::Unknown)?;
         let registry = self.registry.ok_or(CredentialError::NotReceived)?;
         let key = credential_prefix(&tenant) + &id;
@@ -85,7 +86,7 @@ impl CredentialCheck<'_> {
         } else if self.port == Port::Admin && registry.suspended.get(&tenant).is_some() {
             Err(CredentialError::Suspended)
         } else {
-            Ok(self.grant(tenant, &id, credential))
+            Ok(Principal { role: Role::Tenant, grant: self.grant(tenant, &id, credential) })
         }
     }
 
@@ -129,13 +130,14 @@ impl CredentialError {
 pub(crate) fn restrict(
     registry: &Registry,
     port: Port,
-    mut grant: Arc<Grant>,
+    mut holder: Arc<Principal>,
     now: u64,
-) -> Result<Arc<Grant>, Reason> {
-    if let Some(key) = credential_key(&grant) {
+) -> Result<Arc<Principal>, Reason> {
+    let grant = &holder.grant;
+    if let Some(key) = holder.credential_key() {
         let is_locked = port == Port::Admin && registry.suspended.get(&grant.name).is_some();
         let is_deleted = registry.deleted_credentials.get(&key).is_some();
-        return if is_deleted || is_locked { Err(Reason::Unauthenticated) } else { Ok(grant) };
+        return if is_deleted || is_locked { Err(Reason::Unauthenticated) } else { Ok(holder) };
     }
     let issued = earliest_issue(grant.issued, now);
     let is_void = |pattern: &EndpointPattern| {
@@ -143,21 +145,15 @@ pub(crate) fn restrict(
         tenant.is_some_and(|tenant| tenant.epoch > 0 && issued <= tenant.deleted)
     };
     if grant.endpoints.iter().any(is_void) {
-        Arc::make_mut(&mut grant).endpoints.retain(|pattern| !is_void(pattern));
+        Arc::make_mut(&mut holder).grant.endpoints.retain(|pattern| !is_void(pattern));
     }
-    Ok(grant)
+    Ok(holder)
 }
 
 /// Iterates over the owner of each of a token's patterns. A pattern that spans several owners
 /// yields a name with `*`, which no tenant has.
 pub(crate) fn owners(grant: &Grant) -> impl Iterator<Item = &str> {
     grant.endpoints.iter().map(|pattern| owner(pattern.as_str()))
-}
-
-/// Returns `TENANT/ID` if the token is a credential.
-pub(crate) fn credential_key(grant: &Grant) -> Option<String> {
-    let id = grant.id.as_ref().filter(|_| grant.is_credential())?;
-    Some([&grant.name, "/", id.split().0].concat())
 }
 
 /// Returns the name under which the ID or the subject of a credential is revoked.

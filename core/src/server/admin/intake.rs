@@ -73,7 +73,7 @@ impl Intake {
         } else if is_probe && !is_admin {
             return fail(Reason::NotFound);
         } else if is_probe || matches!(route, Ok(Route::Page(_)) | Err(_)) {
-            return self.dispatch(route, Caller::Operator(None));
+            return self.dispatch(route, Caller::Anonymous);
         }
         // A credential is verified even if the port requires no token.
         let token = match find_credential(&head.fields, self.port) {
@@ -87,7 +87,7 @@ impl Intake {
         match token {
             Ok(Some(token)) => self.verify(token),
             Ok(None) if self.modifies() => refuse(Reason::Unauthenticated, NO_TOKENS),
-            Ok(None) => self.dispatch(route, Caller::Operator(None)),
+            Ok(None) => self.dispatch(route, Caller::Anonymous),
             Err(reason) => fail(reason),
         }
     }
@@ -104,7 +104,7 @@ impl Intake {
             return None;
         }
         Some(match access.clone().and_then(|access| access.unexpired(now)) {
-            Ok(access) => self.authorize(token, Caller::of(access.shared_grant()), wall),
+            Ok(access) => self.authorize(token, Caller::Holder(access.principal().clone()), wall),
             Err(Reason::Unauthenticated) if self.port != Port::Admin => {
                 refuse(Reason::Unauthenticated, ONLY_CREDENTIALS)
             }

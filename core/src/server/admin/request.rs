@@ -1,6 +1,6 @@
 //! The requests that a worker passes to the control plane, and their responses.
 
-use crate::access::auth::Grant;
+use crate::access::auth::principal::Principal;
 use crate::basics::id::{AskId, WorkerId};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -38,10 +38,10 @@ pub struct Request {
 /// The sender of a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Caller {
-    /// A client of the admin port, with the grant of its token if the port requires one.
-    Operator(Option<Arc<Grant>>),
-    /// A tenant, with the grant of a credential whose scope is `manage`.
-    Tenant(Arc<Grant>),
+    /// A client of an admin port that requires no token.
+    Anonymous,
+    /// The holder of an admin token, or of a credential whose scope is `manage`.
+    Holder(Arc<Principal>),
     /// Another node, which receives only this node's data.
     Peer,
 }
@@ -75,7 +75,11 @@ pub enum Response {
 impl Caller {
     /// Returns the caller's name, if the caller is a tenant.
     pub fn tenant(&self) -> Option<&str> {
-        if let Self::Tenant(grant) = self { Some(&grant.name) } else { None }
+        self.principal()?.tenant()
+    }
+
+    pub(in crate::server) const fn principal(&self) -> Option<&Arc<Principal>> {
+        if let Self::Holder(principal) = self { Some(principal) } else { None }
     }
 }
 

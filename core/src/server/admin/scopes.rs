@@ -1,10 +1,8 @@
 //! Who may use which route (`spec/scopes.md`).
 
 use super::{Caller, Operation};
-use crate::access::auth::Grant;
-use crate::access::auth::read_only::is_read_only;
+use crate::access::auth::principal::Role;
 use crate::cluster::api::Identity;
-use alloc::sync::Arc;
 
 /// The methods and patterns of the routes that tenants may use. All others are denied.
 ///
@@ -42,17 +40,8 @@ pub(super) fn allows_tenants(method: &str, pattern: &str) -> bool {
 }
 
 impl Caller {
-    /// Returns the holder of a token that is valid for the admin API.
-    pub(super) fn of(grant: Arc<Grant>) -> Self {
-        if grant.is_credential() { Self::Tenant(grant) } else { Self::Operator(Some(grant)) }
-    }
-
     pub(super) fn is_read_only(&self) -> bool {
-        match self {
-            Self::Operator(grant) => grant.as_deref().is_none_or(is_read_only),
-            Self::Tenant(_) => false,
-            Self::Peer => true,
-        }
+        !self.principal().is_some_and(|it| matches!(it.role, Role::Operator | Role::Tenant))
     }
 
     /// Restricts a tenant's query to the tenant's endpoints, or returns why it is forbidden.
@@ -69,13 +58,12 @@ impl Caller {
 
     /// Returns the response to `/whoami`.
     pub(super) fn identity(&self) -> Identity {
-        let (scope, grant) = match self {
-            Self::Tenant(grant) => ("manage", Some(grant)),
-            Self::Operator(grant) if self.is_read_only() => ("read", grant.as_ref()),
-            Self::Operator(grant) => ("full", grant.as_ref()),
-            Self::Peer => ("read", None),
+        let scope = match self.principal().map(|it| it.role) {
+            Some(Role::Tenant) => "manage",
+            Some(Role::Operator) => "full",
+            Some(Role::Reader | Role::User) | None => "read",
         };
-        let subject = grant.map(|grant| grant.name.clone()).filter(|name| !name.is_empty());
+        let subject = self.principal().map(|it| it.grant.name.clone()).filter(|it| !it.is_empty());
         Identity { scope: scope.into(), tenant: self.tenant().map(Into::into), subject }
     }
 }

@@ -5,13 +5,11 @@ use super::{Body, Error, Output, Transaction, last_use, tenants};
 use crate::access::auth::EndpointPattern;
 use crate::basics::seed::{fnv1a, splitmix64};
 use crate::cluster::api::management as api;
-use crate::cluster::management::grants::credential_key;
 use crate::cluster::management::{
     Credential, Entry, Object as _, Scope, credential_prefix, owner, token,
 };
 use crate::cluster::records::{Kind, NEVER};
 use crate::interface::host::Port;
-use crate::server::admin::Caller;
 use alloc::format;
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -142,8 +140,8 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
 
 /// Keeps a tenant from escaping an expiry or a revocation by creating another credential.
 fn inherit(tx: &Transaction<'_>, credential: &mut Credential) -> Result<(), Error> {
-    let Caller::Tenant(grant) = &tx.request.caller else { return Ok(()) };
-    let key = credential_key(grant).unwrap_or_default();
+    let key = tx.request.caller.principal().and_then(|it| it.credential_key());
+    let Some(key) = key else { return Ok(()) };
     let parent = tx.registry().credentials.get(&key).ok_or_else(|| missing(&key))?;
     credential.expires = credential.expires.into_iter().chain(parent.expires).min();
     credential.issued = Some(parent.issued);

@@ -13,7 +13,7 @@ use crate::cluster::records::{self, Push, Record};
 use crate::interface::event::Event;
 use crate::interface::host::Port;
 use crate::routing::{self, PeerHealth};
-use crate::server::admin::{Caller, Request, RequestId, Response};
+use crate::server::admin::{Request, RequestId, Response};
 use crate::server::assembly::Assembly;
 use crate::server::directory_entry::Support;
 use crate::server::domains::{Answer, Checker, Lookup};
@@ -171,7 +171,7 @@ impl Management {
     ) -> Option<Record> {
         (change.time, change.node) = (request.unix, settings.node_id.clone());
         change.role = request.caller.tenant().map_or("operator", |_| "tenant").into();
-        if let Caller::Operator(Some(grant)) | Caller::Tenant(grant) = &request.caller {
+        if let Some(grant) = request.caller.principal().map(|it| &it.grant) {
             change.actor.clone_from(&grant.name);
             change.token_id.extend(grant.id.as_ref().map(|id| id.without_issuer().text()));
         }

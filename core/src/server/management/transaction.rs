@@ -10,7 +10,7 @@ use crate::cluster::api::management::{Change, Common};
 use crate::cluster::management::{Entry, Index, Object, Registry, epoch, grants, owner};
 use crate::cluster::records::{self, Kind, NEVER, Record};
 use crate::interface::host::Port;
-use crate::server::admin::{Caller, Request};
+use crate::server::admin::Request;
 use crate::server::cluster_query::Parameters;
 use crate::server::domains::Checker;
 use alloc::format;
@@ -75,8 +75,8 @@ impl<'a> Transaction<'a> {
     /// Fails if the caller's credential was deleted, or its tenant was suspended, while the request
     /// was queued or deferred.
     pub(super) fn require_access(&self) -> Result<(), Error> {
-        let Caller::Tenant(grant) = &self.request.caller else { return Ok(()) };
-        grants::restrict(self.registry(), Port::Admin, Arc::clone(grant), self.request.unix)
+        let Some(holder) = self.request.caller.principal() else { return Ok(()) };
+        grants::restrict(self.registry(), Port::Admin, Arc::clone(holder), self.request.unix)
             .map(drop)
             .map_err(|reason| Error::of(reason, "the credential is no longer valid"))
     }

@@ -7,7 +7,7 @@
 
 pub(super) mod splice;
 
-use super::connection::Admitted;
+use super::admit::Admitted;
 use super::settings::Settings;
 use crate::access::quotas::Quota;
 use crate::basics::id::{Boot, ConnId};

@@ -11,7 +11,7 @@ use crate::protocols::resume::handshake::Request;
 use crate::protocols::rpc;
 use crate::routing::{AgentState, RouteKey};
 use crate::server::access::Lease;
-use crate::server::connection::AgentOrigin;
+use crate::server::admit::AgentOrigin;
 use alloc::boxed::Box;
 use alloc::string::ToString as _;
 use core::net::SocketAddr;

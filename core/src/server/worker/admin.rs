@@ -103,7 +103,7 @@ impl Worker {
             }
         });
         let now = self.clock.now();
-        let row = |conn| self.agent(conn)?.row((self.id, conn.number()), now);
+        let row = |conn| self.conns.agent(conn)?.row((self.id, conn.number()), now);
         // The peer of a spliced shortcut is another node, whose address a tenant must not see.
         let is_shown =
             |row: &TunnelRow| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);

@@ -1,16 +1,20 @@
 //! Registration and removal of a worker's agent tunnels.
 
 use super::Worker;
+use super::connections::{Kind, QuotaState};
+use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::id::{Boot, ConnId};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc;
 use crate::routing::{Place, Protocol, RouteChange, RouteKey};
 use crate::server::admit::Admission;
-use crate::server::connection::{Admitted, Kind, QuotaState, Role};
+use crate::server::admit::Admitted;
+use crate::server::connection::Role;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 impl Worker {
@@ -27,14 +31,9 @@ impl Worker {
         let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over(now, http, admitted);
         entry.kind = Kind::Agent(Box::new(agent));
-        self.revocations.index_holder(conn, &entry.kind, None);
+        self.authorizer.index_holder(conn, &entry.kind, None);
         self.count_as_agent(conn, Role::Client);
         self.sync_drain_step(conn);
-    }
-
-    /// Returns the connection `conn` if it is an agent's.
-    pub(super) fn agent(&self, conn: ConnId) -> Option<&AgentConnection> {
-        if let Kind::Agent(agent) = &self.conns.get(conn)?.kind { Some(agent) } else { None }
     }
 
     /// Applies a function to an agent's connection, and schedules the connection for polling.
@@ -43,12 +42,7 @@ impl Worker {
         id: ConnId,
         act: impl FnOnce(&mut AgentConnection, Instant),
     ) {
-        let Some(entry) = self.conns.get_mut(id) else { return };
-        entry.update_registry(&self.snapshot);
-        if let Kind::Agent(agent) = &mut entry.kind {
-            act(agent, self.clock.now());
-            self.touch(id);
-        }
+        self.conns.with_agent(id, &self.snapshot, |agent| act(agent, self.clock.now()));
     }
 
     /// Records that a tunnel now serves an endpoint, and notifies the control plane, which updates
@@ -56,9 +50,9 @@ impl Worker {
     pub(super) fn serves(&mut self, conn: ConnId, key: RouteKey, holder: Option<Boot>) {
         self.serving.insert((key.clone(), conn.number()), conn);
         self.tally.tunnels.opened += 1;
-        self.track_tunnel(conn, &key.id);
+        self.authorize(|it, cx| it.track_tunnel(cx, conn, &key.id));
         let place = Place::Tunnel { worker: self.id, conn };
-        if let Some(declaration) = self.agent(conn).and_then(AgentConnection::declaration) {
+        if let Some(declaration) = self.conns.agent(conn).and_then(AgentConnection::declaration) {
             self.send_to_node(ToNode::Declared(place, declaration));
         }
         if let Some(holder) = holder {
@@ -90,7 +84,7 @@ impl Worker {
                 Some(Kind::Agent(agent)) => agent.suspect(now),
                 Some(_) | None => self.send_to_node(ToNode::Trust(place)),
             }
-            self.touch(conn);
+            self.conns.touch(conn);
         }
     }
 
@@ -102,10 +96,26 @@ impl Worker {
         self.retired.insert(conn);
     }
 
+    /// Returns the number of serving tunnels that `revocation` closes.
+    pub(super) fn count_revoked_tunnels(&self, revocation: &Revocation) -> usize {
+        if revocation.of != Revoked::Tunnels {
+            let tunnels = self.authorizer.revoked_tunnels(&self.conns, revocation);
+            return tunnels.filter(|agent| agent.is_serving()).count();
+        }
+        let keys = revocation.name.text().parse().map(|id| RouteKey::all(&id));
+        keys.iter().flatten().map(|key| self.tunnels_of(key)).sum()
+    }
+
+    /// Returns the issuers of the tunnels that `revocation` would close.
+    pub(in crate::server) fn affected_issuers(&self, of: &Revocation) -> BTreeSet<RevokedName> {
+        let tunnels = self.authorizer.revoked_tunnels(&self.conns, of);
+        tunnels.filter_map(AgentConnection::credentials).map(|it| it.2.grant().realm()).collect()
+    }
+
     /// Closes the tunnels that match a predicate, including draining ones, and aborts their calls.
     pub(super) fn disconnect_if(&mut self, is_match: impl Fn(&AgentConnection) -> bool) {
         for conn in self.conns.ids().collect::<Vec<_>>() {
-            if self.agent(conn).is_some_and(&is_match) {
+            if self.conns.agent(conn).is_some_and(&is_match) {
                 self.with_agent(conn, AgentConnection::disconnect);
             }
         }

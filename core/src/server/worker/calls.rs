@@ -1,6 +1,7 @@
 //! Call routing within a worker: chooses a target for each call and delivers its stream events.
 
 use super::Worker;
+use super::connections::{Entry, Kind};
 use super::pings::Pings;
 use crate::access::auth::RevokedName;
 use crate::basics::id::ConnId;
@@ -15,7 +16,7 @@ use crate::routing::{
     Failure, HEADER, Place, Protocol, RouteKey, Tried, Upstream, choose, choose_sticky,
 };
 use crate::server::check::Decision;
-use crate::server::connection::{Connection, Entry, Kind, Role};
+use crate::server::connection::{Connection, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -179,7 +180,7 @@ impl Worker {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
         let goes = entry.updated(now, self.wall, &self.snapshot).placed(now, call.serial, place);
-        self.touch(call.conn);
+        self.conns.touch(call.conn);
         goes
     }
 
@@ -216,7 +217,7 @@ impl Worker {
     pub(super) fn caller_event(&mut self, conn: ConnId, call: CallId, word: Word, waits: bool) {
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
             agent.caller_event(self.clock.now(), call, word, waits, &self.routes);
-            self.touch(conn);
+            self.conns.touch(conn);
         } else if matches!(word, Word::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };
             self.send_to_caller(call, Word::Reset(reset));
@@ -259,7 +260,7 @@ impl Worker {
             self.forward_remainder(call, remainder);
         } else if let Some(entry) = self.conns.get_mut(call.conn) {
             entry.updated(now, self.wall, &self.snapshot).callee_event(now, call.serial, word);
-            self.touch(call.conn);
+            self.conns.touch(call.conn);
         }
     }
 

@@ -1,6 +1,7 @@
 //! Updates a worker's metrics and connection counts.
 
 use super::Worker;
+use super::connections::{Entry, Kind};
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
 use crate::basics::varint::wide;
@@ -9,7 +10,7 @@ use crate::interface::event;
 use crate::interface::host::{Action, Event, Port};
 use crate::interface::note::Note;
 use crate::routing::Place;
-use crate::server::connection::{self, Entry, Kind, Role};
+use crate::server::connection::{self, Role};
 use crate::server::counts::Counts;
 use crate::server::tally::{LinkState, PortTally, Relayed, Requests, Tally};
 
@@ -134,7 +135,7 @@ impl Worker {
             }
         }
         if self.settings.tokens.contains(&Port::Upstream) {
-            let agents = self.serving.values().filter_map(|conn| self.agent(*conn));
+            let agents = self.serving.values().filter_map(|conn| self.conns.agent(*conn));
             let ending = agents.filter(|agent| agent.expires_soon(self.clock.now()));
             tally.tunnels.ending = wide(ending.count());
         }

@@ -1,11 +1,12 @@
 //! The steps of a worker's graceful shutdown.
 
 use super::Worker;
+use super::connections::Entry;
 use crate::basics::id::ConnId;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::interface::host::{Action, Port};
-use crate::server::connection::{Entry, Role, Step};
+use crate::server::connection::{Role, Step};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 use alloc::vec::Vec;
@@ -43,7 +44,7 @@ impl Worker {
                 entry.update_registry(&self.snapshot);
                 act(entry, now);
             }
-            self.touch(conn);
+            self.conns.touch(conn);
         }
     }
 
@@ -106,13 +107,13 @@ impl Worker {
             return;
         }
         let can_move = |agent: &AgentConnection| agent.can_move() && agent.holder().is_none();
-        let movable = self.conns.ids().filter(|conn| self.agent(*conn).is_some_and(can_move));
+        let movable = self.conns.ids().filter(|conn| self.conns.agent(*conn).is_some_and(can_move));
         let mut movable: Vec<ConnId> = movable.collect();
         let mut idle = Vec::new();
         for _ in 0..count.min(wide(movable.len())) {
             let conn = movable.swap_remove(narrow(self.rebalance_dice.below(wide(movable.len()))));
             // Repeated requests would leave a busy agent with too many draining tunnels.
-            idle.extend(self.agent(conn).and_then(AgentConnection::key_if_idle).cloned());
+            idle.extend(self.conns.agent(conn).and_then(AgentConnection::key_if_idle).cloned());
             self.ask_to_move(conn);
         }
         if !idle.is_empty() {
@@ -122,7 +123,7 @@ impl Worker {
 
     /// Asks the agent of a tunnel to reconnect elsewhere, unless it was already asked.
     pub(super) fn ask_to_move(&mut self, conn: ConnId) {
-        if self.agent(conn).is_some_and(AgentConnection::can_move) {
+        if self.conns.agent(conn).is_some_and(AgentConnection::can_move) {
             self.with_agent(conn, AgentConnection::ask_to_move);
         }
     }

@@ -1,10 +1,11 @@
 //! Eviction at the connection limit: closes the longest idle or stalled connections to admit new
 //! ones.
 
+use super::connections::Entry;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
-use crate::server::connection::{Entry, Inactivity};
+use crate::server::connection::Inactivity;
 use alloc::vec::Vec;
 use core::time::Duration;
 

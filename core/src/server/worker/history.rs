@@ -1,7 +1,8 @@
 //! Reports what happens to agents' connections to the node's [history](crate::cluster::history).
 
 use super::Worker;
-use super::tokens::Tokens;
+use super::authorizer::Authorizer;
+use crate::access::auth::principal::Principal;
 use crate::access::auth::{EndpointPattern, Grant, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
@@ -15,7 +16,8 @@ use crate::interface::host::{HandshakeFailure, Port};
 use crate::interface::note::TlsError;
 use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, Place};
-use crate::server::connection::{Action, Admitted};
+use crate::server::admit::Admitted;
+use crate::server::connection::Action;
 use crate::server::message::ToNode;
 use alloc::boxed::Box;
 use alloc::sync::Arc;
@@ -92,10 +94,10 @@ pub(super) struct Refusals {
 }
 
 /// The cause for which a genuine token was refused, and what the token would otherwise allow.
-type Lapsed = (Cause, Arc<Grant>);
+type Lapsed = (Cause, Arc<Principal>);
 
 impl Refusals {
-    pub(super) fn announce(&mut self, token: Token, cause: Cause, grant: Arc<Grant>) {
+    pub(super) fn announce(&mut self, token: Token, cause: Cause, grant: Arc<Principal>) {
         self.announced = Some((token, (cause, grant)));
     }
 
@@ -111,18 +113,22 @@ impl Refusals {
     }
 
     /// Returns the cause of a refusal, and the claims of the token if its signature is valid.
-    fn explain(&self, refusal: &Refusal, tokens: &Tokens) -> (Cause, Option<Arc<Grant>>) {
+    fn explain(
+        &self,
+        refusal: &Refusal,
+        authorizer: &Authorizer,
+    ) -> (Cause, Option<Arc<Principal>>) {
         let Refusal { endpoint, token, reason, .. } = refusal;
         if let Some((cause, grant)) = token.as_ref().and_then(|it| self.lapsed.get(it)) {
             return (*cause, Some(Arc::clone(grant)));
         }
-        let grant = token.as_ref().and_then(|token| tokens.grant(Port::Upstream, token));
+        let grant = token.as_ref().and_then(|token| authorizer.cached(Port::Upstream, token));
         let covers = |grant: &Grant| grant.endpoints.iter().any(|pattern| pattern.fits(endpoint));
         let cause = match (*reason, &grant) {
             (Reason::Unauthenticated, None) if token.is_none() => Cause::TokenMissing,
             (Reason::Unauthenticated, None) => Cause::TokenRejected,
             (Reason::Unauthenticated, Some(_)) => Cause::TokenExpired,
-            (Reason::Forbidden, Some(grant)) if covers(grant) => Cause::TokenRevoked,
+            (Reason::Forbidden, Some(holder)) if covers(&holder.grant) => Cause::TokenRevoked,
             (Reason::Forbidden, _) => Cause::Forbidden,
             (Reason::QuotaExceeded, _) => Cause::QuotaExceeded,
             _ => Cause::Overloaded,
@@ -183,15 +189,16 @@ impl Worker {
     }
 
     fn report_refusal(&mut self, refusal: Refusal) {
-        let (mut cause, grant) = self.history.explain(&refusal, &self.tokens);
+        let (mut cause, holder) = self.history.explain(&refusal, &self.authorizer);
+        let grant = holder.as_ref().map(|it| &it.grant);
         let Refusal { endpoint, address, instance, on_proxy_port, .. } = refusal;
         let tenant = self.snapshot.registry.tenants.get(endpoint.tenant_name());
-        if tenant.is_some_and(|tenant| is_former_agent(tenant, grant.as_deref())) {
+        if tenant.is_some_and(|tenant| is_former_agent(tenant, holder.as_deref())) {
             return;
         }
-        let subject = grant.as_ref().map_or("", |grant| &grant.name);
+        let subject = grant.map_or("", |grant| &grant.name);
         let is_foreign = self.settings.public_url.is_some()
-            && grant.as_ref().is_some_and(|grant| grant.is_foreign_subdomain(&endpoint));
+            && grant.is_some_and(|grant| grant.is_foreign_subdomain(&endpoint));
         if is_foreign {
             cause = Cause::Forbidden;
         }
@@ -202,7 +209,7 @@ impl Worker {
             let stranger = Stranger::new(address, cause, on_proxy_port);
             return self.report_stranger(address, stranger.with_claim(endpoint, subject));
         }
-        let owner = grant.as_ref().and_then(|grant| grant.subject.clone());
+        let owner = grant.and_then(|grant| grant.subject.clone());
         let owner = match owner.filter(|_| is_named == Some(false)) {
             Some(subject) => Owner::Token(subject),
             None => Owner::Endpoint(endpoint.clone()),
@@ -226,10 +233,10 @@ impl Worker {
 }
 
 /// Returns whether a refused agent belongs to a deleted tenant. Such agents may retry for ever.
-fn is_former_agent(tenant: &TenantState, grant: Option<&Grant>) -> bool {
+fn is_former_agent(tenant: &TenantState, holder: Option<&Principal>) -> bool {
     // Only the current tenant's credentials verify. A deleted credential has an empty grant.
-    let is_old = |grant: &Grant| grant.issued <= tenant.deleted && !grant.is_credential();
-    tenant.epoch > 0 && grant.map_or(!tenant.exists, is_old)
+    let is_old = |it: &Principal| it.grant.issued <= tenant.deleted && it.tenant().is_none();
+    tenant.epoch > 0 && holder.map_or(!tenant.exists, is_old)
 }
 
 /// The maximum number of refused tokens that a worker remembers until their connections are served.

@@ -2,6 +2,7 @@
 //! links to its node full dials another. No endpoint can therefore use up the streams to a node.
 
 use super::Worker;
+use super::connections::{Entry, Kind};
 use crate::basics::id::{Boot, ConnId};
 use crate::basics::limits::Limits;
 use crate::basics::reason::Reason;
@@ -13,7 +14,6 @@ use crate::interface::host::{Action, Wire};
 use crate::interface::note::{Note, Why};
 use crate::protocols::rpc::{self, Reset, Word};
 use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
-use crate::server::connection::{Entry, Kind};
 use crate::server::message::{CallId, ToNode};
 use crate::server::tally::LinkState;
 use crate::server::tunnel::outbound::OutboundLink;
@@ -288,7 +288,7 @@ impl Worker {
     fn with_link(&mut self, conn: ConnId, act: impl FnOnce(&mut OutboundLink)) {
         if let Some(Kind::Outbound(link)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
             act(link);
-            self.touch(conn);
+            self.conns.touch(conn);
         }
     }
 }

@@ -2,36 +2,33 @@
 
 mod admin;
 mod agents;
+mod authorizer;
 mod bandwidth;
 mod calls;
-mod checks;
+mod connections;
 mod count;
-mod credential_uses;
+mod dispatch;
 mod drain;
 mod eviction;
 mod health;
 pub(super) mod history;
-mod holders;
 mod links;
-mod logins;
 mod outcome;
 mod overload;
 mod pings;
 mod quotas;
 mod refusals;
-mod registry;
-mod revocations;
 mod shortcuts;
-mod tenant_access;
-mod tokens;
+mod snapshots;
 mod traffic;
 
 use super::admin::{AdminConnection, OpenRequests, Renderer};
 use super::admit::{self, Admission};
 use super::assembly::Assembly;
 use super::bandwidth::Shaper;
+use super::check::Decision;
 use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
-use super::connection::{self, Connection, Entry, Kind, QuotaState, Role};
+use super::connection::{Connection, Role};
 use super::message::{CallId, Message, ToNode, ToWorker};
 use super::options::Options;
 use super::settings::Settings;
@@ -40,9 +37,8 @@ use super::snapshot::Snapshot;
 use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
-use crate::access::endpoints::passwords::Passwords;
 use crate::access::quotas::Rates;
-use crate::basics::id::{ConnId, ConnIds, ConnMap, Side, WorkerId};
+use crate::basics::id::{ConnId, ConnIds, Side, WorkerId};
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::outbox::Outbox;
 use crate::basics::seed::{Dice, Seed};
@@ -55,25 +51,22 @@ use crate::interface::event::{self, Events};
 use crate::interface::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice, Port};
 use crate::interface::note::Note;
 use crate::protocols::http1::server::Request;
-use crate::proxy::answer;
 use crate::proxy::call::Remainder;
 use crate::proxy::traffic::Meter;
-use crate::routing::{Loads, Place, RouteKey, Routes};
+use crate::routing::{Loads, RouteKey, Routes};
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use authorizer::{Authorizer, Context};
+use connections::{Connections, Entry, Kind, QuotaState};
 use core::time::Duration;
-use credential_uses::CredentialUses;
 use drain::Lifecycle;
 use eviction::EvictionCandidates;
 use health::Health;
 use links::Links;
-use logins::Logins;
 use pings::Pings;
 use refusals::Refusals;
-use revocations::Revocations;
-use tokens::Tokens;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
 ///
@@ -83,7 +76,7 @@ use tokens::Tokens;
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Worker {
     id: WorkerId,
-    conns: ConnMap<Entry>,
+    conns: Connections,
     /// The number of connections that can start calls: clients, links from other nodes, and agent
     /// tunnels relayed for other nodes (splices).
     callers: usize,
@@ -107,10 +100,6 @@ pub struct Worker {
     /// The tunnels that have outlived a heartbeat timeout.
     retired: SortedSet<ConnId>,
     agenda: Agenda<ConnId>,
-    /// Client and admin connections that need to be polled.
-    touched: VecDeque<ConnId>,
-    /// Agent and node connections that need to be polled.
-    touched_tunnels: VecDeque<ConnId>,
     actions: VecDeque<Action<Message>>,
     events: Events,
     clock: Monotonic,
@@ -127,12 +116,7 @@ pub struct Worker {
     tally: Tally,
     meter: Meter,
     refusals: Refusals,
-    tokens: Tokens,
-    credential_uses: CredentialUses,
-    revocations: Revocations,
-    logins: Logins,
-    /// The requests that wait for a password hash, by connection and serial number.
-    passwords: Passwords<(ConnId, u64)>,
+    authorizer: Authorizer,
     snapshot: Arc<Snapshot>,
     /// When idle connections must release their outdated registries.
     registry_sweep: Option<Instant>,
@@ -160,7 +144,7 @@ impl Worker {
         let seed = seed.fork_at("worker", u64::from(id.0));
         Self {
             id,
-            conns: ConnMap::new(),
+            conns: Connections::new(),
             callers: 0,
             consultations: 0,
             routes: Arc::default(),
@@ -176,15 +160,13 @@ impl Worker {
             serving: SortedMap::new(),
             retired: SortedSet::new(),
             agenda: Agenda::new(),
-            touched: VecDeque::new(),
-            touched_tunnels: VecDeque::new(),
             actions: VecDeque::new(),
             events: Events::default(),
             clock: Monotonic::starting_at(now),
             wall: None,
             dice: seed.fork("dice").roll(),
             rebalance_dice: seed.fork("lots").roll(),
-            logins: Logins::new(&seed),
+            authorizer: Authorizer::new(&seed),
             seed,
             accepted: 0,
             accepting: None,
@@ -192,13 +174,9 @@ impl Worker {
             tally: Tally::default(),
             meter: Meter::default(),
             refusals: Refusals::default(),
-            tokens: Tokens::default(),
-            credential_uses: CredentialUses::default(),
-            revocations: Revocations::default(),
             snapshot: assembly.snapshot(),
             registry_sweep: None,
             shares_objects: assembly.shares_objects(),
-            passwords: Passwords::new(),
             rates: Rates::default(),
             shaper: Shaper::new(assembly.workers),
             workers: assembly.workers,
@@ -291,7 +269,7 @@ impl Worker {
         {
             entry.updated(now, self.wall, &self.snapshot).start(now);
         }
-        self.touch(conn);
+        self.conns.touch(conn);
     }
 
     fn event(&mut self, conn: ConnId, event: Event) {
@@ -315,7 +293,7 @@ impl Worker {
             if entry.counted != Some(entry.connection().role()) {
                 self.count(conn);
             }
-            self.touch(conn);
+            self.conns.touch(conn);
         }
     }
 
@@ -329,35 +307,31 @@ impl Worker {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(conn) {
             act(entry.updated(now, self.wall, &self.snapshot), now);
-            self.touch(conn);
+            self.conns.touch(conn);
         }
     }
 
-    /// Schedules a connection for polling, because it may have new actions.
-    fn touch(&mut self, conn: ConnId) {
-        let Some(entry) = self.conns.get_mut(conn) else { return };
-        if !core::mem::replace(&mut entry.touched, true) {
-            match entry.connection().role() {
-                Role::Client | Role::Operator => self.touched.push_back(conn),
-                Role::Agent
-                | Role::Peer
-                | Role::InboundLink
-                | Role::Consultation
-                | Role::OutboundLink
-                | Role::Splice => self.touched_tunnels.push_back(conn),
-            }
-        }
+    /// Calls the authorizer with the parts of the worker that it uses.
+    fn authorize(&mut self, act: impl FnOnce(&mut Authorizer, &mut Context<'_>)) {
+        let Self { id, conns, actions, snapshot, settings, wall, ready, .. } = self;
+        let (worker, now, wall, is_ready) = (*id, self.clock.now(), *wall, *ready);
+        let mut cx = Context { worker, now, wall, is_ready, snapshot, settings, conns, actions };
+        act(&mut self.authorizer, &mut cx);
+    }
+
+    /// Delivers a decision, unless the connection has closed.
+    fn decide(&mut self, conn: ConnId, decision: &Decision) {
+        self.with_connection(conn, |connection, now| connection.decided(now, decision));
+    }
+
+    fn unix_time(&self) -> u64 {
+        self.wall.map_or(0, Wall::as_unix)
     }
 
     /// Serves the next connection that is scheduled for polling, or else the shaper. Returns
     /// `false` if there was nothing to do.
     fn step(&mut self) -> bool {
-        let next = self.touched.pop_front().or_else(|| self.touched_tunnels.pop_front());
-        let Some(conn) = next else { return self.pump_shaper() };
-        if let Some(entry) = self.conns.get_mut(conn) {
-            entry.touched = false;
-            entry.update_registry(&self.snapshot);
-        }
+        let Some(conn) = self.conns.next_touched(&self.snapshot) else { return self.pump_shaper() };
         self.serve(conn);
         true
     }
@@ -370,58 +344,6 @@ impl Worker {
             self.carry_out(conn, action);
         }
         self.sync_interest(conn);
-    }
-
-    fn carry_out(&mut self, conn: ConnId, action: connection::Action) {
-        match action {
-            connection::Action::Begin(sought, token) => self.begin_call(sought, token),
-            connection::Action::Check(check) => self.check(conn, check),
-            connection::Action::Ask(place, call, word) => self.send_to_callee(place, call, word),
-            connection::Action::Answer(call, word) => self.send_to_caller(call, word),
-            connection::Action::Detach(call, rest) => self.forward_remainder(call, rest),
-            connection::Action::Leave(place) => self.loads.end(place),
-            connection::Action::Avoid(place) => self.loads.avoid(self.clock.now(), place),
-            connection::Action::Busy(place) => {
-                if self.loads.busy(self.clock.now(), place) {
-                    self.send_to_node(ToNode::Busy(place));
-                }
-            }
-            connection::Action::Begun => self.count_request(self.role(conn)),
-            connection::Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
-            connection::Action::Relayed { answered, stalls } => {
-                self.tally.end_relayed(answered, stalls);
-            }
-            connection::Action::Admin(request) => self.start_admin_request((conn, None), *request),
-            connection::Action::Consult(bytes) => {
-                self.send_to_node(ToNode::SyncRequest { worker: self.id, conn, bytes });
-            }
-            connection::Action::Register(admitted) => self.register(conn, *admitted),
-            connection::Action::ConnectTcp(request) => self.connect_tcp(conn, *request),
-            connection::Action::Shortcut(action) => self.handle_shortcut(conn, action),
-            connection::Action::Serves(endpoint, holder) => self.serves(conn, endpoint, holder),
-            connection::Action::Leaves(endpoint, reason) => self.leaves(conn, endpoint, reason),
-            connection::Action::AgentState(endpoint, state) => {
-                let place = Place::Tunnel { worker: self.id, conn };
-                self.send_to_node(ToNode::AgentState { endpoint, place, state });
-            }
-            connection::Action::History(report) => self.report_to_history(conn, *report),
-            connection::Action::Returned(key) => self.send_to_node(ToNode::AgentReturned(key)),
-            connection::Action::Silent => {
-                self.send_to_node(ToNode::Suspect(Place::Tunnel { worker: self.id, conn }));
-            }
-            connection::Action::Alive => {
-                let place = Place::Tunnel { worker: self.id, conn };
-                self.send_to_node(ToNode::Trust(place));
-            }
-            connection::Action::Retired => self.retire(conn),
-            connection::Action::LinkUp(boot) => self.link_up(boot),
-            connection::Action::LinkLeaving(boot) => self.links.mark_leaving(boot),
-            connection::Action::LinkDown(boot, why) => self.link_down(boot, conn, why),
-            connection::Action::Malformed(event) => self.log_malformed(*event),
-            connection::Action::Note(note) => self.note(*note),
-            connection::Action::Finish => self.actions.push_back(Action::Finish(conn)),
-            connection::Action::Closed => self.remove(conn),
-        }
     }
 
     /// Reports a connection's I/O interest to the driver, and its deadline to the timer queue.
@@ -440,9 +362,7 @@ impl Worker {
         host::close(conn, entry.connection().was_cut(), &mut self.actions);
         self.agenda.forget(conn);
         self.retired.remove(&conn);
-        self.revocations.holders.remove(conn);
-        self.logins.holders.remove(&conn);
-        self.credential_uses.holders.remove(&conn);
+        self.authorizer.forget(conn);
         self.uncount(entry.counted);
         self.release(conn, entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
@@ -455,98 +375,8 @@ impl Worker {
         self.count_removed(entry);
     }
 
-    /// Replaces the configuration for all future requests, also on open connections.
-    fn apply_snapshot(&mut self, snapshot: Arc<Snapshot>) {
-        // Visiting every connection is expensive. The registry changes often, so a connection
-        // receives a new one only with its next input.
-        if !snapshot.serves_like(&self.snapshot) {
-            self.each(|entry, _| entry.set_snapshot(&snapshot));
-        }
-        let before = core::mem::replace(&mut self.snapshot, snapshot);
-        self.review_sessions(&before);
-        if before.registry.serial != self.snapshot.registry.serial {
-            self.apply_managed_rules(&before.registry);
-            self.withdraw_access(&before.registry);
-            self.send_to_node(ToNode::RegistryEnforced(self.id, self.snapshot.registry.serial));
-        }
-        if Arc::ptr_eq(&before.file_rules, &self.snapshot.file_rules) {
-            return;
-        }
-        self.refusals.forget_rules();
-        if before.rules.hosts != self.snapshot.rules.hosts {
-            for ((endpoint, _), conn) in self.serving.clone() {
-                self.send_urls(conn, &endpoint);
-            }
-        }
-    }
-
     fn send_to_node(&mut self, message: ToNode) {
         self.actions.push_back(message.send());
-    }
-
-    fn receive(&mut self, message: ToWorker) {
-        match message {
-            ToWorker::CallerEvent { to, call, word } => self.caller_event(to, call, word, true),
-            ToWorker::RelayedRequest { to, call, word } => self.caller_event(to, call, word, false),
-            ToWorker::CalleeEvent { call, word } => self.callee_event(call, word),
-            ToWorker::Accepting(conn, info) => self.accepting = Some((conn, info)),
-            ToWorker::Routes(routes) => self.routes = routes,
-            ToWorker::OfferShortcut { tunnel, first, wanted } => {
-                self.offer_shortcut(tunnel, first, wanted);
-            }
-            ToWorker::ReportAccess(conn, report) => {
-                self.with_agent(conn, |agent, _| agent.send_access(&report));
-            }
-            ToWorker::Peers(peers) => self.update_peers(peers),
-            ToWorker::SyncResponse { to, bytes } => {
-                self.reply(to, answer::ok(b"application/octet-stream", &bytes));
-            }
-            ToWorker::AdminResponse(ask, response) => self.finish_admin_request(ask, response),
-            ToWorker::Gather(query, request) => self.gather(query, &request),
-            ToWorker::Ready(ready) => {
-                self.ready = ready;
-                self.each(|entry, _| {
-                    if let Kind::Admin(admin) = &mut entry.kind {
-                        admin.ready(ready);
-                    }
-                });
-            }
-            ToWorker::Suspect(place) => self.suspect(place),
-            ToWorker::Trust(place) => self.loads.trust(place),
-            ToWorker::Busy(place) => _ = self.loads.busy(self.clock.now(), place),
-            ToWorker::Shed(count) => self.shed(count),
-            ToWorker::DeferMoves => self.defer_moves(),
-            ToWorker::AskAllToMove => self.ask_all_to_move(),
-            ToWorker::AskToMove(conn) => self.ask_to_move(conn),
-            ToWorker::Overloaded(since) => self.overloaded(since),
-            ToWorker::MoveAgents(since) => self.move_agents(since),
-            ToWorker::AwaitAgents(waits) => self.await_agents(waits),
-            ToWorker::Drain => self.linger(),
-            ToWorker::CloseAll => self.close_all(),
-            ToWorker::Stop => self.leave(),
-            ToWorker::RetryRouting(sought) => self.begin(sought, true),
-            ToWorker::LinkLost(boot) => self.avoid_node(boot),
-            ToWorker::CertificateExpiry(port, at) => {
-                self.tally.ports.of(port).certificate_ends = at;
-            }
-            ToWorker::UnusableFiles(count) => self.tally.unusable_files = count,
-            ToWorker::Verified { port, token, found } => self.verified(&(port, token), found),
-            ToWorker::Lapsed(token, cause, grant) => self.history.announce(token, cause, grant),
-            ToWorker::HandshakeFailed(failure) => self.report_handshake(&failure),
-            ToWorker::VerifyAgain => self.verify_again(),
-            ToWorker::SurveyCredentials => self.survey_credentials(),
-            ToWorker::Disconnect(endpoint) => self.disconnect_if(|agent| agent.is_for(&endpoint)),
-            ToWorker::Revoked(revocation) => self.enforce(&revocation),
-            ToWorker::UpdateRevocations(update) => self.update_revocations(&update),
-            ToWorker::PasswordChecked(result) => self.password_checked(result),
-            ToWorker::CodeRedeemed(id, result) => self.code_redeemed(id, *result),
-            ToWorker::Snapshot(snapshot) => {
-                self.report_deleted_tenants(&snapshot.registry);
-                self.apply_snapshot(snapshot);
-            }
-            ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
-            ToWorker::Bandwidth(report) => self.shaper.on_report(self.clock.now(), &report),
-        }
     }
 }
 
@@ -577,7 +407,7 @@ impl Machine for Worker {
             Input::Connected { conn, .. } => {
                 if let Some(entry) = self.conns.get_mut(conn) {
                     entry.connection_mut().connected(now);
-                    self.touch(conn);
+                    self.conns.touch(conn);
                 }
             }
             Input::Letter(Message::Worker(message)) => self.receive(message),
@@ -593,8 +423,8 @@ impl Machine for Worker {
         // If many client connections have input, process them now, while they are still in the CPU
         // cache. Tunnels must wait until the end of the event loop turn: a later input may close a
         // tunnel, and a call already written to it would count as started.
-        if host::should_process_early(self.touched.len(), self.actions.len()) {
-            while !self.touched.is_empty() && self.step() {}
+        if host::should_process_early(self.conns.touched_clients(), self.actions.len()) {
+            while self.conns.touched_clients() > 0 && self.step() {}
         }
     }
 
@@ -605,11 +435,10 @@ impl Machine for Worker {
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.due = None;
                 entry.updated(now, self.wall, &self.snapshot).tick(now);
-                self.touch(conn);
+                self.conns.touch(conn);
             }
         }
-        self.tick_passwords(now);
-        self.tick_logins(now);
+        self.authorize(Authorizer::tick);
         self.tick_pings(now);
         self.tick_admin_requests(now);
         self.tick_traffic(now);
@@ -629,12 +458,10 @@ impl Machine for Worker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let own = self.due().into_iter().chain(self.admin_requests.deadline());
-        let own = own.chain(self.passwords.deadline());
-        let next = self.agenda.deadline().into_iter().chain(own).chain(self.meter.deadline()).min();
-        let next = self.pings.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
-        let next = self.shaper.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
-        let next = self.logins.deadline().map_or(next, |due| next.into_iter().chain([due]).min());
+        let next = self.agenda.deadline();
+        let next = earlier(earlier(next, self.due()), self.admin_requests.deadline());
+        let next = earlier(earlier(next, self.meter.deadline()), self.pings.deadline());
+        let next = earlier(earlier(next, self.shaper.deadline()), self.authorizer.deadline());
         next.filter(|_| self.lifecycle != Lifecycle::Over)
     }
 }
@@ -667,7 +494,7 @@ impl Host for Worker {
     }
 
     fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {
-        let since = |conn| self.agent(conn)?.hold.undelivered_since();
+        let since = |conn| self.conns.agent(conn)?.hold.undelivered_since();
         self.retired.iter().map(|conn| (*conn, since(*conn))).collect()
     }
 
@@ -683,4 +510,8 @@ impl Host for Worker {
             Notice::NetworkChanged => return None,
         }))
     }
+}
+
+fn earlier(one: Option<Instant>, other: Option<Instant>) -> Option<Instant> {
+    one.zip(other).map(|(one, other)| one.min(other)).or(one).or(other)
 }

@@ -32,7 +32,7 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.connection_mut().expire(self.clock.now());
             self.expire_splice(conn);
-            self.touch(conn);
+            self.conns.touch(conn);
         }
     }
 

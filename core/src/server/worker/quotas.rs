@@ -2,6 +2,7 @@
 //! control plane.
 
 use super::Worker;
+use super::connections::QuotaState;
 use crate::access::auth::RevokedName;
 use crate::access::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
 use crate::basics::id::ConnId;
@@ -11,7 +12,6 @@ use crate::interface::note::Note;
 use crate::routing::RouteKey;
 use crate::server::admit::RESERVE;
 use crate::server::check::{Decision, TENANT_RATE};
-use crate::server::connection::QuotaState;
 use crate::server::message::ToNode;
 use alloc::vec::Vec;
 use core::net::IpAddr;
@@ -67,7 +67,7 @@ impl Worker {
         {
             admission.mark_over_quota();
         }
-        self.touch(conn);
+        self.conns.touch(conn);
         if let Err(Exceeded { claim, excess }) = ruling {
             self.exceeded(&claim);
             if is_new && usize::try_from(excess).is_ok_and(|excess| excess > RESERVE) {

@@ -1,6 +1,7 @@
 //! The worker's hooks for [shortcuts](crate::server::shortcuts).
 
 use super::Worker;
+use super::connections::{Entry, Kind};
 use super::health::Ranking;
 use crate::basics::id::{Boot, ConnId};
 use crate::basics::reason::Reason;
@@ -11,7 +12,8 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::ClientHandshake;
 use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, Place, RouteKey, Tried, Upstream};
-use crate::server::connection::{Admitted, Connection as _, Entry, Kind, Role};
+use crate::server::admit::Admitted;
+use crate::server::connection::{Connection as _, Role};
 use crate::server::message::{PendingCall, ToNode, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
 use alloc::boxed::Box;
@@ -29,7 +31,7 @@ impl Worker {
             Action::Pass(to, passed) => {
                 if let Some(Kind::Splice(half)) = self.conns.get_mut(to).map(|one| &mut one.kind) {
                     half.passed(self.clock.now(), passed);
-                    self.touch(to);
+                    self.conns.touch(to);
                 }
             }
         }
@@ -37,7 +39,7 @@ impl Worker {
 
     /// Makes the tunnel `conn` a substitute for the node `holder`, and reports that.
     pub(super) fn add_substitute(&mut self, conn: ConnId, endpoint: EndpointId, holder: Boot) {
-        let Some(kind) = self.agent(conn).map(|agent| agent.kind) else { return };
+        let Some(kind) = self.conns.agent(conn).map(|agent| agent.kind) else { return };
         let node = self.links.node_name(holder).unwrap_or_else(|| format!("{:016x}", holder.0));
         let shortcut = Shortcut { endpoint: endpoint.clone(), node, kind };
         self.shortcuts.open.insert(conn, shortcut.clone());
@@ -114,7 +116,7 @@ impl Worker {
     }
 
     /// Returns the number of tunnels that this node holds for `endpoint`.
-    fn tunnels_of(&self, endpoint: &RouteKey) -> usize {
+    pub(super) fn tunnels_of(&self, endpoint: &RouteKey) -> usize {
         self.routes.of(endpoint).iter().filter(|one| !one.place.is_remote()).count()
     }
 
@@ -158,7 +160,7 @@ impl Worker {
             }
             self.shortcuts.splices.insert(conn, (shortcut.first, key));
             self.count(other);
-            self.touch(other);
+            self.conns.touch(other);
         } else {
             self.remove(conn);
         }

@@ -55,7 +55,7 @@ impl Worker {
     pub(super) fn report_final_traffic(&mut self) {
         if self.has_tenants() {
             // A call that has just ended is counted only when its connection is polled.
-            while !self.touched.is_empty() && self.step() {}
+            while self.conns.touched_clients() > 0 && self.step() {}
             self.report_traffic();
         }
     }

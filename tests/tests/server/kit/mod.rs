@@ -26,6 +26,7 @@ use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{
     Assembly, Message, Node, Options, Stored, ToDriver, ToNode, ToVerifier, ToWorker, Worker,
 };
+use pico_core::internal::{Principal, Role};
 use pico_core::note::Note;
 use pico_core::rpc::Word;
 use pico_core::server::{Membership, Settings};
@@ -68,6 +69,8 @@ pub struct Rig {
     pub lost: Vec<Boot>,
     /// The grant that every token receives on ports that require one. `None` rejects all tokens.
     pub grant: Option<Grant>,
+    /// The role of that token on the admin port.
+    pub admin_role: Role,
     /// The revocations and the wall-clock time with which credentials are verified.
     revocations: Index,
     unix: u64,
@@ -129,6 +132,7 @@ impl Rig {
             datagrams: Vec::new(),
             lost: Vec::new(),
             grant: None,
+            admin_role: Role::Operator,
             revocations: Index::default(),
             unix: 0,
             checks: Vec::new(),
@@ -382,7 +386,9 @@ impl Rig {
                 let check = CredentialCheck { registry, revocations, port, now: self.unix, again };
                 check.verify(token.as_bytes()).map(Arc::new).map_err(CredentialError::reason)
             } else {
-                self.grant.clone().map(Arc::new).ok_or(Reason::Unauthenticated)
+                let role = if port == Port::Admin { self.admin_role } else { Role::User };
+                let holder = self.grant.clone().map(|grant| Principal { role, grant });
+                holder.map(Arc::new).ok_or(Reason::Unauthenticated)
             };
             let answer = Message::Worker(ToWorker::Verified { port, token, found });
             self.letters.push_back((Address::Worker(worker), answer));

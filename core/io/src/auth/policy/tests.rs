@@ -75,7 +75,10 @@ fn admin_token_has_the_widest_scope_of_its_rules() {
         let policy = Policy { rules: rules.unwrap(), ..Policy::default() };
         let grant =
             |sub: &str| policy.verify(&token(&json!({"sub": sub})), AGAIN, &Index::default());
-        assert_eq!(["ann", "bob"].map(|sub| is_read_only(&grant(sub).unwrap())), [false, true]);
+        assert_eq!(
+            ["ann", "bob"].map(|sub| grant(sub).unwrap().role),
+            [Role::Operator, Role::Reader]
+        );
     }
 }
 
@@ -83,7 +86,7 @@ fn admin_token_has_the_widest_scope_of_its_rules() {
 fn read_only_audience_is_valid_only_on_the_admin_port() {
     let claims = json!({"aud": "pico-admin-read", "exp": NOW + 600});
     let grant = |audience| own(claims.as_object().unwrap(), audience, AGAIN);
-    assert!(is_read_only(&grant("pico-admin").unwrap()));
+    assert_eq!(grant("pico-admin").unwrap().role, Role::Reader);
     assert!(grant("pico-proxy").is_err());
 }
 
@@ -93,7 +96,7 @@ fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
     let verify =
         |claims, index: &Index| policy.verify(&token(&claims), Occasion::first(NOW), index);
     for claims in [json!({"jti": "x"}), json!({"jti": 7}), json!({"jti": ""}), json!({})] {
-        let id = verify(claims.clone(), &Index::default()).unwrap().id.unwrap();
+        let id = verify(claims.clone(), &Index::default()).unwrap().grant.id.unwrap();
         let index = revocations(Revoked::Token, id);
         assert!(verify(claims, &index).is_err());
         assert!(verify(json!({"sub": "other"}), &index).is_ok());
@@ -109,7 +112,7 @@ fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
 fn expired_token_in_use_stays_valid_only_while_a_rule_accepts_it() {
     let (expired, none) = (token(&json!({"exp": 5})), Index::default());
     let kept = policy(&rule("a", &key_set(), ""));
-    assert_eq!(kept.verify(&expired, AGAIN, &none).unwrap().leeway, Duration::ZERO);
+    assert_eq!(kept.verify(&expired, AGAIN, &none).unwrap().grant.leeway, Duration::ZERO);
     assert!(policy("[]").verify(&expired, AGAIN, &none).is_err());
     // The log is throttled per category, which must not depend on the token.
     let categories = ["one", "two"].map(|subject| {

@@ -3,8 +3,8 @@
 use super::{FILE, KEYS_FILE, RULES_FILE};
 use clap::ArgMatches;
 use pico_core::auth::EndpointPattern;
-use pico_core::internal::admin::is_read_only;
 use pico_core::internal::management::is_credential;
+use pico_core::internal::{Principal, Role};
 use pico_io::auth::{self, Claims, date, token};
 use pico_io::config::Refusal;
 use pico_io::log::{self, escape};
@@ -91,9 +91,9 @@ fn describe_credential(output: &mut String, claims: &Claims) {
 fn by_rules(output: &mut String, found: &[auth::RuleVerdict]) -> bool {
     for (name, found) in found {
         let made = match found {
-            Ok(grant) if is_read_only(grant) => "yes, read-only".into(),
-            Ok(grant) if grant.endpoints.is_empty() => "yes, but for no endpoints".into(),
-            Ok(grant) => {
+            Ok(holder) if holder.role == Role::Reader => "yes, read-only".into(),
+            Ok(holder) if holder.grant.endpoints.is_empty() => "yes, but for no endpoints".into(),
+            Ok(Principal { grant, .. }) => {
                 let all: Vec<&str> = grant.endpoints.iter().map(EndpointPattern::as_str).collect();
                 format!("yes, for {}", all.join(", "))
             }

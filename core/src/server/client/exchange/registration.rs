@@ -9,9 +9,10 @@ use crate::interface::host::Port;
 use crate::protocols::http1::server::Request;
 use crate::proxy::call::Record;
 use crate::server::access::Access;
+use crate::server::admit::Admitted;
 use crate::server::admit::Refusal;
 use crate::server::client::Client;
-use crate::server::connection::{Action, Admitted};
+use crate::server::connection::Action;
 use alloc::boxed::Box;
 
 /// A valid registration whose token has not been checked yet.

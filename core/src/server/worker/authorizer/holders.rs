@@ -18,6 +18,10 @@ pub(super) struct Holders {
     /// The connection is always `Some`. `None` serves as the lower bound of a lookup.
     by_key: SortedSet<(Key, Option<ConnId>)>,
     by_conn: SortedMap<ConnId, Vec<Key>>,
+    /// The connections that have presented a session.
+    pub(super) sessions: SortedSet<ConnId>,
+    /// The connections that can use a credential without another verification.
+    pub(super) credentials: SortedSet<ConnId>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -52,7 +56,7 @@ impl Key {
 impl Holders {
     /// Records the only token of a tunnel.
     pub(super) fn set_tunnel(&mut self, conn: ConnId, endpoint: &EndpointId, grant: &Grant) {
-        self.remove(conn);
+        self.remove_keys(conn);
         self.add_tunnel(conn, endpoint);
         let endpoint = Key::name(&RevokedName::new(endpoint.as_str()));
         Key::of_token(grant).chain([endpoint]).for_each(|key| self.insert(conn, key));
@@ -87,6 +91,7 @@ impl Holders {
         endpoint: &EndpointId,
         names: impl Iterator<Item = RevokedName>,
     ) {
+        self.sessions.insert(conn);
         if self.by_conn.get(&conn).is_some_and(|keys| keys.len() >= KEYS_MAX) {
             return self.insert(conn, Key::Any);
         }
@@ -103,6 +108,12 @@ impl Holders {
 
     /// Forgets a connection.
     pub(super) fn remove(&mut self, conn: ConnId) {
+        self.sessions.remove(&conn);
+        self.credentials.remove(&conn);
+        self.remove_keys(conn);
+    }
+
+    fn remove_keys(&mut self, conn: ConnId) {
         for key in self.by_conn.remove(&conn).unwrap_or_default() {
             self.by_key.remove(&(key, Some(conn)));
         }

@@ -9,7 +9,6 @@ use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::server::access::Access;
 use crate::server::shares::Shares;
-use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 /// A worker's token cache and pending verifications.
@@ -104,9 +103,9 @@ impl Tokens {
         self.valid.retain(|_, access| !is_match(access.grant()));
     }
 
-    /// Returns the claims of a token in the cache, which may have expired.
-    pub(super) fn grant(&self, port: Port, token: &Token) -> Option<Arc<Grant>> {
-        self.valid.get(&(port, token.clone())).map(Access::shared_grant)
+    /// Returns the cached result for a token, which may have expired.
+    pub(super) fn get(&self, presented: &(Port, Token)) -> Option<&Access> {
+        self.valid.get(presented)
     }
 }
 

@@ -1,8 +1,9 @@
-//! Closes the connections of deleted credentials, and of suspended or deleted tenants
-//! (`spec/credentials.md`).
+//! Reports which credentials are in use, and closes the connections of deleted credentials and of
+//! suspended or deleted tenants (`spec/credentials.md`).
 
-use super::Worker;
+use super::{Authorizer, Context};
 use crate::access::auth::index::CLOCK_SKEW;
+use crate::access::auth::principal::Principal;
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
@@ -14,21 +15,43 @@ use crate::routing::EndpointId;
 use crate::server::connection::Connection as _;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
+use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-impl Worker {
-    /// Returns the managed objects, unless the node may lack some. An empty node learns only while
-    /// it joins whether the cluster has any.
-    pub(super) fn complete_registry(&self) -> Option<Arc<Registry>> {
-        let registry = &self.snapshot.registry;
-        let is_partial = registry.is_pending || !self.ready && registry.tenants.is_empty();
-        (!is_partial).then(|| Arc::clone(registry))
+impl Authorizer {
+    /// Records that a connection has presented a valid token, at no cost per request.
+    pub(super) fn record_use(&mut self, cx: &mut Context<'_>, conn: ConnId, holder: &Principal) {
+        let Some(id) = holder.tenant().and(holder.grant.id.as_ref()) else { return };
+        self.holders.credentials.insert(conn);
+        if self.reported.insert(id.clone()) {
+            cx.actions.extend(holder.credential_key().map(|it| ToNode::CredentialUsed(it).send()));
+        }
+    }
+
+    /// Reports the credentials of the open tunnels. Clients are reported at their next request, or
+    /// now if they have one in flight.
+    pub(in crate::server::worker) fn survey_credentials(&mut self, cx: &mut Context<'_>) {
+        let mut keys = BTreeSet::new();
+        self.reported.clear();
+        for conn in core::mem::take(&mut self.holders.credentials) {
+            if let Some(agent) = cx.conns.agent(conn) {
+                keys.extend(agent.credentials().and_then(|it| it.2.principal().credential_key()));
+                self.holders.credentials.insert(conn);
+            } else {
+                self.verify_connection_again(cx, conn);
+            }
+        }
+        cx.send_to_node(ToNode::CredentialsHeld(keys));
     }
 
     /// Enforces the removals of access since the registry `before`.
-    pub(super) fn withdraw_access(&mut self, before: &Registry) {
-        let registry = Arc::clone(&self.snapshot.registry);
+    pub(in crate::server::worker) fn withdraw_access(
+        &mut self,
+        cx: &mut Context<'_>,
+        before: &Registry,
+    ) {
+        let registry = Arc::clone(&cx.snapshot.registry);
         let tenants = registry.tenants.changes_since(&before.tenants).into_iter();
         let tenants: Vec<_> =
             tenants.filter_map(|name| Some((name, removal(before, &registry, name)?))).collect();
@@ -42,53 +65,58 @@ impl Worker {
         }
         self.tokens.evict_if(|grant| grants::owners(grant).any(|name| names.contains(name)));
         for (name, cause) in tenants {
-            self.close_tenant(name, cause);
+            self.close_tenant(cx, name, cause);
         }
         for (_, id) in credentials {
-            self.close_credential(id);
+            self.close_credential(cx, id);
         }
     }
 
     /// Indexes a tunnel that has started serving, and closes it if it has lost its access since its
     /// handshake.
-    pub(super) fn track_tunnel(&mut self, conn: ConnId, endpoint: &EndpointId) {
-        self.revocations.holders.add_tunnel(conn, endpoint);
-        let registry = &self.snapshot.registry;
-        let token = self.agent(conn).and_then(AgentConnection::credentials);
-        let grant = token.map(|(.., access)| access.shared_grant());
-        let grant =
-            grant.map(|it| grants::restrict(registry, Port::Upstream, it, self.unix_time()));
-        let (reason, cause) = match grant {
+    pub(in crate::server::worker) fn track_tunnel(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnId,
+        endpoint: &EndpointId,
+    ) {
+        self.holders.add_tunnel(conn, endpoint);
+        let registry = &cx.snapshot.registry;
+        let token = cx.conns.agent(conn).and_then(AgentConnection::credentials);
+        let holder = token.map(|(.., access)| Arc::clone(access.principal()));
+        let holder = holder.map(|it| grants::restrict(registry, Port::Upstream, it, cx.unix()));
+        let (reason, cause) = match holder {
             Some(Err(reason)) => (reason, Cause::CredentialDeleted),
-            Some(Ok(grant)) if !grant.covers(endpoint) => (Reason::Forbidden, Cause::TenantDeleted),
+            Some(Ok(it)) if !it.grant.covers(endpoint) => (Reason::Forbidden, Cause::TenantDeleted),
             _ if registry.suspends(endpoint) => (Reason::Closed, Cause::TenantSuspended),
             Some(Ok(_)) | None => return,
         };
-        self.with_agent(conn, |agent, now| agent.withdraw(now, reason, cause));
+        cx.with_agent(conn, |agent, now| agent.withdraw(now, reason, cause));
     }
 
-    fn close_tenant(&mut self, name: &str, cause: Cause) {
-        for conn in self.revocations.holders.of_tenant(name) {
-            match self.agent(conn).map(AgentConnection::token_endpoints) {
+    fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, cause: Cause) {
+        for conn in self.holders.of_tenant(name) {
+            match cx.conns.agent(conn).map(AgentConnection::token_endpoints) {
                 Some(own) if own.iter().any(|it| owner(it.as_str()) == name) => {
                     // With `Forbidden`, the agent would blame its token, which may be valid.
-                    self.with_agent(conn, |it, now| it.withdraw(now, Reason::Closed, cause));
+                    cx.with_agent(conn, |it, now| it.withdraw(now, Reason::Closed, cause));
                 }
-                None if cause == Cause::TenantDeleted => self.verify_connection_again(conn),
+                None if cause == Cause::TenantDeleted => self.verify_connection_again(cx, conn),
                 Some(_) | None => {}
             }
         }
         if cause == Cause::TenantDeleted {
-            self.revoke_postdated(name);
+            self.revoke_postdated(cx, name);
         }
     }
 
     /// Revokes the signed tokens that predate a tenant's deletion, but claim a later issue time.
     /// They would otherwise become valid again at that time.
-    fn revoke_postdated(&mut self, name: &str) {
-        let deleted = self.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted);
+    fn revoke_postdated(&self, cx: &mut Context<'_>, name: &str) {
+        let deleted = cx.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted);
         let seconds = |time: u64| u32::try_from(time).unwrap_or(u32::MAX);
-        for grant in self.revocations.postdated_at(deleted).filter(|it| !it.is_credential()) {
+        let signed = self.postdated.at(deleted).filter(|it| it.tenant().is_none());
+        for Principal { grant, .. } in signed {
             if let Some(id) = &grant.id
                 && grants::owners(grant).any(|it| it == name)
             {
@@ -99,20 +127,20 @@ impl Worker {
                     .map_or_else(|| id.clone(), |issuer| id.with_issuer(&issuer));
                 let lasts = seconds(grant.lasts.as_secs().saturating_add(2 * CLOCK_SKEW));
                 let revocation = Revocation::lasting(Revoked::Token, id, seconds(deleted), lasts);
-                self.actions.push_back(ToNode::Revoked(revocation).send());
+                cx.actions.push_back(ToNode::Revoked(revocation).send());
             }
         }
     }
 
-    fn close_credential(&mut self, id: &str) {
+    fn close_credential(&self, cx: &mut Context<'_>, id: &str) {
         let revocation = Revocation::lasting(Revoked::Token, grants::with_issuer(id), 0, 0);
-        for conn in self.revocations.holders.find(&revocation) {
-            match self.agent(conn) {
+        for conn in self.holders.find(&revocation) {
+            match cx.conns.agent(conn) {
                 Some(agent) if !agent.is_revoked_by(&revocation) => {}
-                Some(_) => self.with_agent(conn, |agent, now| {
+                Some(_) => cx.with_agent(conn, |agent, now| {
                     agent.withdraw(now, Reason::Unauthenticated, Cause::CredentialDeleted);
                 }),
-                None => self.with_connection(conn, |client, now| client.revoked(now, &revocation)),
+                None => cx.with_connection(conn, |client, now| client.revoked(now, &revocation)),
             }
         }
     }

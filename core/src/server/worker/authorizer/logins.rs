@@ -1,15 +1,12 @@
 //! A worker's part of browser login: the steps that need the time, random numbers, the revocations
 //! or the provider (`spec/login.md`).
 
-use super::Worker;
-use crate::access::auth::index::{Change, Index};
-use crate::access::auth::{Revocation, Revoked};
+use super::{Authorizer, Context, Request};
+use crate::access::auth::index::Index;
 use crate::access::login::Identity;
 use crate::access::quotas::Owner;
-use crate::basics::id::ConnId;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::sorted_map::SortedMap;
-use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::server::check::{Decision, LoginStep};
 use crate::server::login::flow::{Attempt, Flow, Outcome};
@@ -28,10 +25,6 @@ use core::time::Duration;
 #[derive(Debug)]
 pub(super) struct Logins {
     rng: Dice,
-    /// The revocations of subjects and endpoints.
-    revocations: Index,
-    /// The connections that have presented a session.
-    pub(super) holders: SortedSet<ConnId>,
     /// The callbacks that wait for the provider. IDs increase, so the first one times out first.
     pending: SortedMap<u64, Pending>,
     last_id: u64,
@@ -40,7 +33,7 @@ pub(super) struct Logins {
 
 #[derive(Debug)]
 struct Pending {
-    request: (ConnId, u64),
+    request: Request,
     attempt: Attempt,
     share: Option<Owner>,
     deadline: Instant,
@@ -50,22 +43,10 @@ impl Logins {
     pub(super) fn new(seed: &Seed) -> Self {
         Self {
             rng: seed.fork("login").roll(),
-            revocations: Index::default(),
-            holders: SortedSet::new(),
             pending: SortedMap::new(),
             last_id: 0,
             shares: Shares::default(),
         }
-    }
-
-    pub(super) fn add_revocation(&mut self, revocation: &Revocation) {
-        if matches!(revocation.of, Revoked::Subject | Revoked::Endpoint) {
-            self.revocations.apply(&Change::Add(revocation.clone()));
-        }
-    }
-
-    pub(super) fn remove_revocation(&mut self, revocation: &Revocation) {
-        self.revocations.apply(&Change::Remove(revocation.clone()));
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
@@ -73,53 +54,59 @@ impl Logins {
     }
 }
 
-impl Worker {
+impl Authorizer {
     /// Decides until when a session is valid, and remembers who holds it.
-    pub(super) fn check_session(
+    pub(in crate::server::worker) fn check_session(
         &mut self,
-        conn: ConnId,
-        serial: u64,
-        site: &Site,
-        session: &Session,
+        cx: &mut Context<'_>,
+        (conn, serial): Request,
+        (site, session): &(Site, Arc<Session>),
     ) {
-        let remaining = self.snapshot.login.as_ref().zip(self.wall).and_then(|(login, wall)| {
+        let remaining = cx.snapshot.login.as_ref().zip(cx.wall).and_then(|(login, wall)| {
             let now = wall.as_unix();
-            let is_revoked = session.is_revoked(&self.logins.revocations, site, &login.issuer, now);
+            let is_revoked = session.is_revoked(&self.revoked, site, &login.issuer, now);
             session.remaining(now, login.lifetime).filter(|_| !is_revoked)
         });
         if remaining.is_some() {
-            self.logins.holders.insert(conn);
-            self.revocations.holders.add_session(conn, &site.endpoint, session.names());
+            self.holders.add_session(conn, &site.endpoint, session.names());
         }
-        let expires = remaining.map(|remaining| self.clock.now() + remaining);
-        self.decide(conn, &Decision::Session(serial, expires));
+        let expires = remaining.map(|remaining| cx.now + remaining);
+        cx.decide(conn, &Decision::Session(serial, expires));
     }
 
     /// Performs a step of a login, and delivers the response unless it depends on the provider.
-    pub(super) fn login_step(&mut self, request: (ConnId, u64), step: LoginStep) {
+    pub(in crate::server::worker) fn login_step(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: Request,
+        step: LoginStep,
+    ) {
         let outcome = match step {
-            LoginStep::Start(start) => self.with_flow(|flow, _| flow.start(start)),
+            LoginStep::Start(start) => self.with_flow(cx, |flow, _| flow.start(start)),
             LoginStep::Finish(site, query, bindings) => {
-                self.with_flow(|flow, revoked| flow.finish(&site, &query, &bindings, revoked))
+                self.with_flow(cx, |flow, revoked| flow.finish(&site, &query, &bindings, revoked))
             }
-            LoginStep::Callback(query, address) => match self.redeem(request, &query, address) {
-                Some(outcome) => Some(outcome),
-                None => return,
-            },
+            LoginStep::Callback(query, address) => {
+                match self.redeem(cx, request, &query, address) {
+                    Some(outcome) => Some(outcome),
+                    None => return,
+                }
+            }
         };
-        self.deliver_outcome(request, outcome);
+        deliver(cx, request, outcome);
     }
 
     /// Sends the code of a callback to the driver, or else returns the response.
     fn redeem(
         &mut self,
-        request: (ConnId, u64),
+        cx: &mut Context<'_>,
+        request: Request,
         query: &[u8],
         address: Option<IpAddr>,
     ) -> Option<Outcome> {
         self.logins.last_id += 1;
-        let id = (self.id, self.logins.last_id);
-        let (attempt, redemption) = match self.with_flow(|flow, _| flow.callback(query, id)) {
+        let id = (cx.worker, self.logins.last_id);
+        let (attempt, redemption) = match self.with_flow(cx, |flow, _| flow.callback(query, id)) {
             Some(Ok(accepted)) => accepted,
             Some(Err(outcome)) => return Some(*outcome),
             None => return Some(Err(Error::ProviderUnavailable).into()),
@@ -128,64 +115,77 @@ impl Worker {
         if !self.logins.shares.acquire(&share) {
             return Some(attempt.fail(Error::ProviderUnavailable));
         }
-        let deadline = self.clock.now() + REDEEM_TIMEOUT;
+        let deadline = cx.now + REDEEM_TIMEOUT;
         self.logins.pending.insert(redemption.id, Pending { request, attempt, share, deadline });
-        self.actions.push_back(ToDriver::RedeemCode(Box::new(redemption)).send());
+        cx.actions.push_back(ToDriver::RedeemCode(Box::new(redemption)).send());
         None
     }
 
     /// Resumes the callback that waits for this result, unless it has timed out.
-    pub(super) fn code_redeemed(&mut self, id: u64, result: Result<Identity, Failure>) {
+    pub(in crate::server::worker) fn code_redeemed(
+        &mut self,
+        cx: &mut Context<'_>,
+        id: u64,
+        result: Result<Identity, Failure>,
+    ) {
         let Some(Pending { request, attempt, share, .. }) = self.logins.pending.remove(&id) else {
             return;
         };
         self.logins.shares.release(&share);
-        let rules = Arc::clone(&self.snapshot.rules);
+        let rules = Arc::clone(&cx.snapshot.rules);
         let list = rules.allow_list(&attempt.site.endpoint);
         let outcome = match result {
-            Ok(user) => self.with_flow(|flow, _| flow.issue_ticket(attempt, user, list)),
+            Ok(user) => self.with_flow(cx, |flow, _| flow.issue_ticket(attempt, user, list)),
             Err(failure) => Some(attempt.fail(failure.into())),
         };
-        self.deliver_outcome(request, outcome);
+        deliver(cx, request, outcome);
     }
 
     /// Fails the callbacks for which the provider has taken too long.
-    pub(super) fn tick_logins(&mut self, now: Instant) {
+    pub(super) fn expire_logins(&mut self, cx: &mut Context<'_>) {
         while let Some((id, first)) = self.logins.pending.first_key_value()
-            && first.deadline <= now
+            && first.deadline <= cx.now
         {
-            self.code_redeemed(*id, Err(Failure::Unavailable));
+            self.code_redeemed(cx, *id, Err(Failure::Unavailable));
         }
     }
 
     /// Aborts the requests whose sessions lost their access when the snapshot replaced `before`.
-    pub(super) fn review_sessions(&mut self, before: &Snapshot) {
-        if self.logins.holders.is_empty()
-            || self.snapshot.serves_like(before)
-                && self.snapshot.registry.rules.changes_since(&before.registry.rules).is_empty()
+    pub(in crate::server::worker) fn review_sessions(
+        &self,
+        cx: &mut Context<'_>,
+        before: &Snapshot,
+    ) {
+        if self.holders.sessions.is_empty()
+            || cx.snapshot.serves_like(before)
+                && cx.snapshot.registry.rules.changes_since(&before.registry.rules).is_empty()
         {
             return;
         }
-        for conn in self.logins.holders.clone() {
-            self.decide(conn, &Decision::ReviewSessions);
+        for conn in self.holders.sessions.clone() {
+            cx.decide(conn, &Decision::ReviewSessions);
         }
     }
 
     /// Runs `step`, unless the node has no login or does not know the time yet.
-    fn with_flow<T>(&mut self, step: impl FnOnce(&mut Flow<'_>, &Index) -> T) -> Option<T> {
+    fn with_flow<T>(
+        &mut self,
+        cx: &Context<'_>,
+        step: impl FnOnce(&mut Flow<'_>, &Index) -> T,
+    ) -> Option<T> {
         let mut flow = Flow {
-            settings: self.snapshot.login.as_ref()?,
-            public: self.settings.public_url.as_ref()?,
-            now: self.wall?.as_unix(),
+            settings: cx.snapshot.login.as_ref()?,
+            public: cx.settings.public_url.as_ref()?,
+            now: cx.wall?.as_unix(),
             rng: &mut self.logins.rng,
         };
-        Some(step(&mut flow, &self.logins.revocations))
+        Some(step(&mut flow, &self.revoked))
     }
+}
 
-    fn deliver_outcome(&mut self, (conn, serial): (ConnId, u64), outcome: Option<Outcome>) {
-        let outcome = outcome.unwrap_or_else(|| Err(Error::ProviderUnavailable).into());
-        self.decide(conn, &Decision::Login(serial, Box::new(outcome)));
-    }
+fn deliver(cx: &mut Context<'_>, (conn, serial): Request, outcome: Option<Outcome>) {
+    let outcome = outcome.unwrap_or_else(|| Err(Error::ProviderUnavailable).into());
+    cx.decide(conn, &Decision::Login(serial, Box::new(outcome)));
 }
 
 /// The maximum number of pending codes of one client address. A worker has 2.5 times as many.

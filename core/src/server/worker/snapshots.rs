@@ -1,16 +1,44 @@
-//! Applies changes to managed rules and domains, at a cost that depends only on the change.
+//! Applies new snapshots. The cost of a change to managed objects depends only on that change.
 
 use super::Worker;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::routing::{EndpointId, RouteKey};
+use crate::server::message::ToNode;
+use crate::server::snapshot::Snapshot;
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
 impl Worker {
+    /// Replaces the configuration for all future requests, also on open connections.
+    pub(super) fn apply_snapshot(&mut self, snapshot: Arc<Snapshot>) {
+        // Visiting every connection is expensive. The registry changes often, so a connection
+        // receives a new one only with its next input.
+        if !snapshot.serves_like(&self.snapshot) {
+            self.each(|entry, _| entry.set_snapshot(&snapshot));
+        }
+        let before = core::mem::replace(&mut self.snapshot, snapshot);
+        self.authorize(|it, cx| it.review_sessions(cx, &before));
+        if before.registry.serial != self.snapshot.registry.serial {
+            self.apply_managed_rules(&before.registry);
+            self.authorize(|it, cx| it.withdraw_access(cx, &before.registry));
+            self.send_to_node(ToNode::RegistryEnforced(self.id, self.snapshot.registry.serial));
+        }
+        if Arc::ptr_eq(&before.file_rules, &self.snapshot.file_rules) {
+            return;
+        }
+        self.refusals.forget_rules();
+        if before.rules.hosts != self.snapshot.rules.hosts {
+            for ((endpoint, _), conn) in self.serving.clone() {
+                self.send_urls(conn, &endpoint);
+            }
+        }
+    }
+
     /// Sends new URLs to the agents that the changes since `before` affect.
-    pub(super) fn apply_managed_rules(&mut self, before: &Registry) {
+    fn apply_managed_rules(&mut self, before: &Registry) {
         self.registry_sweep.get_or_insert(self.clock.now() + SWEEP_DELAY);
         let Some(public) = &self.settings.public_url else { return };
         let Registry { domains, hosts, .. } = &*self.snapshot.registry;

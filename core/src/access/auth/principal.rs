@@ -1,0 +1,38 @@
+//! The holder of a verified token (`spec/scopes.md`).
+
+use super::Grant;
+use alloc::string::String;
+
+/// What a verified token proves: the role of its holder, and its claims.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Principal {
+    /// What the holder may do in the admin API.
+    pub role: Role,
+    /// The endpoints, names and lifetime of the token.
+    pub grant: Grant,
+}
+
+/// The kind of a token's holder. Of two roles that rules give to one token, the greater applies.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum Role {
+    /// An agent or a client with a signed token.
+    User,
+    /// An operator who may not change anything.
+    Reader,
+    /// An operator with full access to the admin API.
+    Operator,
+    /// A tenant with a credential. The grant's name is that of the tenant.
+    Tenant,
+}
+
+impl Principal {
+    /// Returns the tenant's name, if the token is a credential.
+    pub fn tenant(&self) -> Option<&str> {
+        (self.role == Role::Tenant).then_some(&self.grant.name)
+    }
+
+    /// Returns `TENANT/ID` if the token is a credential.
+    pub(crate) fn credential_key(&self) -> Option<String> {
+        Some([self.tenant()?, "/", self.grant.id.as_ref()?.split().0].concat())
+    }
+}

@@ -1,0 +1,120 @@
+//! Validates the request with which an agent registers an endpoint.
+
+use super::Admission;
+use crate::access::auth::Token;
+use crate::basics::reason::Reason;
+use crate::cluster::history::Introduction;
+use crate::interface::host::Port;
+use crate::protocols::head::{RequestHead, ResponseHead};
+use crate::protocols::http1::server::Request;
+use crate::protocols::protection::{self, Protection};
+use crate::protocols::resume::handshake::Secret;
+use crate::protocols::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX};
+use crate::protocols::tunnel::node;
+use crate::protocols::tunnel::shortcut::ShortcutField;
+use crate::routing::{EndpointId, Protocol, RouteKey};
+use crate::server::access::Access;
+use crate::server::shortcuts;
+use core::net::IpAddr;
+
+/// An agent registration that has passed admission.
+#[derive(Debug)]
+pub(in crate::server) struct Admitted {
+    pub(in crate::server) key: RouteKey,
+    /// The handshake response that opens the tunnel.
+    pub(in crate::server) answer: ResponseHead,
+    /// The agent's token and its permissions, if the port requires a token.
+    pub(in crate::server) token: Option<(Token, Access)>,
+    /// The shortcut that the agent has been granted, if any.
+    pub(in crate::server) shortcut: Option<ShortcutField>,
+    pub(in crate::server) origin: AgentOrigin,
+}
+
+/// Where an agent's registration comes from, and what the agent states in it.
+#[derive(Debug)]
+pub(in crate::server) struct AgentOrigin {
+    /// The agent's address, which a trusted proxy may have supplied.
+    pub(in crate::server) address: IpAddr,
+    pub(in crate::server) on_proxy_port: bool,
+    pub(in crate::server) introduction: Introduction,
+    /// Whether the tunnel accepts only calls from the user of the agent's token.
+    pub(in crate::server) private: bool,
+    /// The digest of the listener's key, which the tickets of its TCP connections name.
+    pub(in crate::server) listener: Option<crate::protocols::resume::handshake::Digest>,
+    pub(in crate::server) protection: Protection,
+    /// Whether the agent has requested access reports.
+    pub(in crate::server) wants_reports: bool,
+}
+
+impl Admission {
+    /// Returns whether a request on the proxy port is an agent registration. A request with the
+    /// endpoint header is always proxied to that endpoint, whatever its path.
+    pub(in crate::server) fn is_registration(&self, head: &RequestHead) -> bool {
+        self.settings.agents_at_proxy
+            && head.target().starts_with(LISTENER_PATH)
+            && !self.options.selects_by_header(&head.fields)
+    }
+
+    /// Returns the routing key of a registration that is refused because the node is draining.
+    pub(in crate::server) fn returning_agent(&self, head: &RequestHead) -> Option<RouteKey> {
+        self.draining.then(|| registered_endpoint(head))?.ok().map(|(key, _)| key)
+    }
+
+    /// Validates an agent's registration request. The token is checked separately.
+    pub(in crate::server) fn registration(
+        &self,
+        request: &Request,
+        port: Port,
+        peer: IpAddr,
+    ) -> Result<Admitted, Reason> {
+        let (key, is_private) = registered_endpoint(&request.head)?;
+        if is_private && !self.settings.tokens.contains(&Port::Upstream) {
+            return Err(Reason::InvalidEndpoint);
+        }
+        let mut answer = self.tunnel(request)?;
+        if !self.is_standalone() {
+            node::push_boot(&mut answer.fields, self.settings.boot);
+        }
+        let shortcut = shortcuts::granted(&self.settings, &request.head.fields);
+        let shortcut = shortcut.filter(|_| key.protocol == Protocol::Http);
+        if let Some(shortcut) = shortcut {
+            shortcut.push(&mut answer.fields);
+        }
+        let wants_reports =
+            shortcut.is_none() && request.head.fields.get(protection::REPORTS).is_some();
+        if wants_reports {
+            answer.fields.push(protection::REPORTS.as_bytes(), b"1");
+        }
+        if self.snapshot.login.is_some() {
+            crate::access::login::wire::announce(&mut answer.fields);
+        }
+        let origin = AgentOrigin {
+            address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
+            on_proxy_port: port == Port::Proxy,
+            introduction: Introduction::read(&request.head.fields),
+            private: is_private,
+            listener: Secret::read(&request.head.fields).map(Secret::digest),
+            protection: match (is_private, key.protocol) {
+                (true, _) => Protection::Exclusive,
+                (false, Protocol::Tcp) => Protection::Unstated,
+                (false, Protocol::Http) => Protection::read(&request.head.fields),
+            },
+            wants_reports,
+        };
+        Ok(Admitted { key, answer, token: None, shortcut, origin })
+    }
+}
+
+/// Returns the routing key that a registration request names, and whether the path is
+/// that of a private TCP endpoint.
+fn registered_endpoint(head: &RequestHead) -> Result<(RouteKey, bool), Reason> {
+    let path = head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
+    let endpoint = path.strip_prefix(LISTENER_PATH).ok_or(Reason::NotFound)?;
+    let private = endpoint.strip_suffix(PRIVATE_SUFFIX.as_bytes());
+    let tcp = private.or_else(|| endpoint.strip_suffix(REGISTRATION_SUFFIX.as_bytes()));
+    let protocol = if tcp.is_some() { Protocol::Tcp } else { Protocol::Http };
+    Ok((RouteKey::new(protocol, EndpointId::parse(tcp.unwrap_or(endpoint))?)?, private.is_some()))
+}
+
+/// The path prefix that agents connect to. The endpoint ID follows it.
+const LISTENER_PATH: &[u8] = b"/pico/v1/listener/";

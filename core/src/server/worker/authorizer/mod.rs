@@ -1,0 +1,248 @@
+//! The part of a worker that checks tokens, passwords and sessions, and that ends the access of
+//! connections when those stop being valid.
+
+mod holders;
+mod logins;
+mod postdated;
+mod revocations;
+mod tenants;
+mod tokens;
+
+use super::connections::{Connections, Kind};
+use crate::access::auth::index::Index;
+use crate::access::auth::principal::Principal;
+use crate::access::auth::{RevokedName, Token};
+use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult, Passwords, Progress};
+use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::reason::Reason;
+use crate::basics::seed::Seed;
+use crate::basics::time::Instant;
+use crate::basics::wall::Wall;
+use crate::cluster::management::grants;
+use crate::interface::host::{Action, Port};
+use crate::server::access::Access;
+use crate::server::check::Decision;
+use crate::server::connection::Connection;
+use crate::server::message::{Message, ToDriver, ToNode, ToVerifier};
+use crate::server::settings::Settings;
+use crate::server::snapshot::Snapshot;
+use crate::server::tunnel::agent::AgentConnection;
+use alloc::boxed::Box;
+use alloc::collections::{BTreeSet, VecDeque};
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use holders::Holders;
+use logins::Logins;
+use postdated::Postdated;
+use tokens::{Lookup, Share, Tokens};
+
+/// Owns a worker's tokens, passwords, sessions and revocations.
+#[derive(Debug)]
+pub(super) struct Authorizer {
+    tokens: Tokens,
+    passwords: Passwords<Request>,
+    logins: Logins,
+    /// The revocations that the verifier cannot apply: those of endpoints, and of sessions.
+    revoked: Index,
+    postdated: Postdated,
+    holders: Holders,
+    /// The IDs of the credentials that were reported as used since the last survey.
+    reported: BTreeSet<RevokedName>,
+}
+
+/// A suspended request: its connection and its serial number.
+type Request = (ConnId, u64);
+
+/// The parts of the worker that the [`Authorizer`] reads, or through which it acts.
+pub(super) struct Context<'a> {
+    pub(super) worker: WorkerId,
+    pub(super) now: Instant,
+    pub(super) wall: Option<Wall>,
+    pub(super) is_ready: bool,
+    pub(super) snapshot: &'a Arc<Snapshot>,
+    pub(super) settings: &'a Settings,
+    pub(super) conns: &'a mut Connections,
+    pub(super) actions: &'a mut VecDeque<Action<Message>>,
+}
+
+impl Context<'_> {
+    fn unix(&self) -> u64 {
+        self.wall.map_or(0, Wall::as_unix)
+    }
+
+    fn send_to_node(&mut self, message: ToNode) {
+        self.actions.push_back(message.send());
+    }
+
+    fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
+        if let Some(entry) = self.conns.get_mut(conn) {
+            act(entry.updated(self.now, self.wall, self.snapshot), self.now);
+            self.conns.touch(conn);
+        }
+    }
+
+    fn with_agent(&mut self, conn: ConnId, act: impl FnOnce(&mut AgentConnection, Instant)) {
+        self.conns.with_agent(conn, self.snapshot, |agent| act(agent, self.now));
+    }
+
+    fn decide(&mut self, conn: ConnId, decision: &Decision) {
+        self.with_connection(conn, |connection, now| connection.decided(now, decision));
+    }
+}
+
+impl Authorizer {
+    pub(super) fn new(seed: &Seed) -> Self {
+        Self {
+            tokens: Tokens::default(),
+            passwords: Passwords::new(),
+            logins: Logins::new(seed),
+            revoked: Index::default(),
+            postdated: Postdated::default(),
+            holders: Holders::default(),
+            reported: BTreeSet::new(),
+        }
+    }
+
+    /// Forgets a connection that has closed.
+    pub(super) fn forget(&mut self, conn: ConnId) {
+        self.holders.remove(conn);
+    }
+
+    pub(super) fn deadline(&self) -> Option<Instant> {
+        super::earlier(self.passwords.deadline(), self.logins.deadline())
+    }
+
+    /// Refuses the requests whose password check or login has timed out.
+    pub(super) fn tick(&mut self, cx: &mut Context<'_>) {
+        for (conn, serial) in self.passwords.expire(cx.now) {
+            cx.decide(conn, &Decision::Password(serial, Err(Reason::Overloaded)));
+        }
+        self.expire_logins(cx);
+    }
+
+    /// Compares a password with its hash, on another thread unless the result is known.
+    pub(super) fn check_password(
+        &mut self,
+        cx: &mut Context<'_>,
+        request: Request,
+        check: Box<PasswordCheck>,
+    ) {
+        match self.passwords.check(cx.now, check, request) {
+            Progress::Decided(result) => {
+                cx.decide(request.0, &Decision::Password(request.1, result))
+            }
+            Progress::Waiting(check) => {
+                cx.actions.extend(check.map(|it| ToDriver::CheckPassword(it).send()));
+            }
+        }
+    }
+
+    /// Resumes the requests that waited for `result`.
+    pub(super) fn password_checked(&mut self, cx: &mut Context<'_>, result: PasswordResult) {
+        for (conn, serial) in self.passwords.complete(result) {
+            cx.decide(conn, &Decision::Password(serial, result.decision()));
+        }
+    }
+
+    /// Decides on a token from the cache, or asks the verifier, which always replies. `share` is
+    /// `None` for a token that was valid before.
+    pub(super) fn verify(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnId,
+        presented: (Port, Token),
+        share: Option<Share>,
+    ) {
+        let again = share.is_none();
+        match self.tokens.look_up(cx.now, conn, &presented, share) {
+            Lookup::Decided(access) => self.deliver_access(cx, conn, presented, access),
+            Lookup::Waiting => {}
+            Lookup::Unknown => {
+                // An empty node learns only while it joins whether the cluster has any objects.
+                let objects = &cx.snapshot.registry;
+                let is_partial = objects.is_pending || !cx.is_ready && objects.tenants.is_empty();
+                let registry = (!is_partial).then(|| Arc::clone(objects));
+                let (worker, (port, token)) = (cx.worker, presented);
+                let message = ToVerifier::Verify { worker, port, token, again, registry };
+                cx.actions.push_back(message.send());
+            }
+        }
+    }
+
+    /// Resumes the connections that waited for the verifier's result.
+    pub(super) fn verified(
+        &mut self,
+        cx: &mut Context<'_>,
+        presented: &(Port, Token),
+        found: Result<Arc<Principal>, Reason>,
+    ) {
+        // The objects may have changed during the verification.
+        let found = found
+            .and_then(|it| grants::restrict(&cx.snapshot.registry, presented.0, it, cx.unix()));
+        let subdomains = cx.settings.public_url.is_some();
+        let access = found.map(|it| Access::new(cx.now, it).with_subdomains(subdomains));
+        let Some(waiting) = self.tokens.complete(cx.now, presented, access.as_ref().ok()) else {
+            return;
+        };
+        if let Ok(access) = &access {
+            self.postdated.note(cx.unix(), access.principal());
+        }
+        for conn in waiting {
+            self.deliver_access(cx, conn, presented.clone(), access.clone());
+        }
+    }
+
+    /// Verifies all tokens in use again, after keys or rules have changed. They were valid before,
+    /// which exempts them from the limit on pending verifications.
+    pub(super) fn verify_again(&mut self, cx: &mut Context<'_>) {
+        self.tokens.clear_cache();
+        for conn in cx.conns.ids().collect::<Vec<_>>() {
+            self.verify_connection_again(cx, conn);
+        }
+    }
+
+    /// Verifies the tokens that a connection uses now, and makes it forget its earlier results.
+    fn verify_connection_again(&mut self, cx: &mut Context<'_>, conn: ConnId) {
+        let used = cx.conns.get_mut(conn).map(|entry| entry.connection_mut().tokens());
+        for presented in used.unwrap_or_default() {
+            self.verify(cx, conn, presented, None);
+        }
+    }
+
+    /// Returns the holder of a token in the cache, which may have expired.
+    pub(super) fn cached(&self, port: Port, token: &Token) -> Option<Arc<Principal>> {
+        self.tokens.get(&(port, token.clone())).map(|it| Arc::clone(it.principal()))
+    }
+
+    fn deliver_access(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnId,
+        at: (Port, Token),
+        access: Result<Access, Reason>,
+    ) {
+        let Some(entry) = cx.conns.get(conn) else { return };
+        let access = access.map(|it| self.without_revoked(cx.unix(), entry.connection(), it));
+        if let Ok(access) = &access {
+            self.record_use(cx, conn, access.principal());
+        }
+        cx.decide(conn, &Decision::Token(at, access.clone()));
+        if let Some(entry) = cx.conns.get(conn) {
+            self.index_holder(conn, &entry.kind, access.as_ref().ok());
+        }
+    }
+
+    /// Updates the index of token holders after a connection has received `access`, or has become
+    /// an agent's connection.
+    pub(super) fn index_holder(&mut self, conn: ConnId, kind: &Kind, access: Option<&Access>) {
+        if let Kind::Agent(agent) = kind
+            && let Some((endpoint, _, access)) = agent.credentials()
+        {
+            self.holders.set_tunnel(conn, endpoint, access.grant());
+        } else if let (Kind::Http1(_) | Kind::Http2(_) | Kind::Tcp(_), Some(access)) =
+            (kind, access)
+        {
+            self.holders.add_client(conn, access.grant());
+        }
+    }
+}

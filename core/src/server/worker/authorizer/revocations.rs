@@ -1,0 +1,73 @@
+//! Enforces revocations in a worker (`spec/tokens.md`).
+//!
+//! The verifier rejects revoked tokens and subjects. The worker closes the connections that already
+//! use them. The worker also checks revoked endpoints, because the verifier does not know for which
+//! endpoint a token is presented.
+
+use super::{Authorizer, Context};
+use crate::access::auth::index::{Change, Update};
+use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::server::access::Access;
+use crate::server::connection::Connection;
+use crate::server::message::ToNode;
+use crate::server::tunnel::agent::AgentConnection;
+use crate::server::worker::connections::Connections;
+
+impl Authorizer {
+    /// Withdraws from `access` those of the connection's endpoints that have been revoked.
+    pub(super) fn without_revoked(&self, now: u64, of: &dyn Connection, access: Access) -> Access {
+        if !self.revoked.has_any(Revoked::Endpoint) {
+            return access;
+        }
+        let mut endpoints = of.token_endpoints();
+        endpoints.retain(|endpoint| {
+            let name = RevokedName::new(endpoint.as_str());
+            self.revoked.revokes(Revoked::Endpoint, &name, access.grant().issued, now)
+        });
+        access.without(endpoints)
+    }
+
+    /// Applies an update from the verifier, and acknowledges it to the control plane.
+    pub(in crate::server::worker) fn update_revocations(
+        &mut self,
+        cx: &mut Context<'_>,
+        update: &Update,
+    ) {
+        for change in &update.changes {
+            match change {
+                Change::Add(revocation) => self.enforce(cx, revocation),
+                Change::Remove(_) => self.revoked.apply(change),
+            }
+        }
+        cx.send_to_node(ToNode::Enforced(cx.worker, update.serial));
+    }
+
+    /// Closes the tunnels and aborts the calls that a revocation applies to.
+    pub(in crate::server::worker) fn enforce(&mut self, cx: &mut Context<'_>, new: &Revocation) {
+        let extended = self.postdated.extend(new);
+        if new.of == Revoked::Endpoint || new.of == Revoked::Subject && cx.snapshot.login.is_some()
+        {
+            self.revoked.apply(&Change::Add(new.clone()));
+        }
+        if new.of != Revoked::Endpoint {
+            self.tokens.clear_cache();
+        }
+        for conn in self.holders.find(new) {
+            cx.with_connection(conn, |connection, now| connection.revoked(now, &extended));
+        }
+        if extended != *new {
+            cx.send_to_node(ToNode::Revoked(extended));
+        }
+    }
+
+    /// Iterates over the tunnels with a token that `revocation` would close.
+    pub(in crate::server::worker) fn revoked_tunnels<'a>(
+        &self,
+        conns: &'a Connections,
+        revocation: &Revocation,
+    ) -> impl Iterator<Item = &'a AgentConnection> {
+        let extended = self.postdated.extend(revocation);
+        let agents = self.holders.find(revocation).into_iter().filter_map(|conn| conns.agent(conn));
+        agents.filter(move |agent| agent.is_revoked_by(&extended))
+    }
+}
