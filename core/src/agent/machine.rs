@@ -14,7 +14,8 @@
 //! | `Listeners` | each listener's configuration and backends | |
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
-use super::backends::Backend;
+mod reload;
+
 use super::calls::{CallId, Callers, Calls, replay};
 use super::handovers::Handovers;
 use super::health::{self, Health};
@@ -23,14 +24,13 @@ use super::link_expiry::LinkExpiry;
 use super::listeners::{ListenerKey, Listeners};
 use super::message::{ListenerId, Message};
 use super::names::{Answer, Waiter};
-use super::options::{ListenerOptions, Options, RouteOptions};
+use super::options::Options;
 use super::services::Services;
 use super::settings::SettingsError;
 use super::shortcuts::Shortcuts;
 use super::status::Status;
 use super::tunnels::{Slot, Tunnels};
 use super::uplinks::{UplinkEvent, Uplinks};
-use crate::access::endpoints::Rule;
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine;
@@ -190,137 +190,6 @@ impl Agent {
                 }
             }
         });
-    }
-
-    fn add_listener(&mut self, id: ListenerId, mut options: ListenerOptions) {
-        let check = options.health_check.take().filter(|_| options.in_process.is_none());
-        let routes = core::mem::take(&mut options.routes);
-        if !matches!(self.phase, Phase::Draining(_))
-            && let Some(key) = self.listeners.add(&mut self.io, id, options)
-        {
-            self.services.add(self.listeners.get(key).backend.key);
-            self.set_routes(key, &routes);
-            self.links.track(&mut self.io, key, self.listeners.get(key));
-            if let Some(check) = check {
-                self.check(|health, cx| health.add(cx, key, check));
-            }
-            self.tunnels.add(self.io.now(), key, self.listeners.get(key));
-            if self.phase == Phase::Running {
-                self.tunnels.start(&mut self.io, key);
-            }
-        }
-    }
-
-    fn replace_listener(&mut self, id: ListenerId, options: ListenerOptions) {
-        for old in self.handovers.predecessors(id).collect::<Vec<_>>() {
-            self.adopt_rule(old, &options);
-            self.apply_rule(old, options.rule.as_ref());
-        }
-        // An offline listener starts over, because the server may have rejected it for good.
-        if let Some(key) = self.listeners.key_of(id)
-            && (self.tunnels.is_online(key)
-                || self.calls.any_of(key)
-                || self.services.has_resumable(key))
-            && self.listeners.update(key, &options)
-        {
-            self.set_routes(key, &options.routes);
-            self.tunnels.update(&mut self.io, key, self.listeners.get(key));
-            self.apply_rule(key, options.rule.as_ref());
-            let check = options.health_check.filter(|_| options.in_process.is_none());
-            self.check(|health, cx| health.update(cx, key, check));
-            for call in self.calls.denied_by(key, self.listeners.get(key)) {
-                self.serve(|services, cx| services.abort(cx, call, Reason::Forbidden));
-            }
-            return;
-        }
-        if let Some(old) = self.listeners.release_id(id) {
-            self.adopt_rule(old, &options);
-            self.apply_rule(old, options.rule.as_ref());
-            self.tunnels.supersede(old);
-            self.handovers.begin(&mut self.io, old, id);
-        }
-        self.add_listener(id, options);
-    }
-
-    /// Gives a replaced listener the access rule and the routes of its successor, or neither.
-    fn adopt_rule(&mut self, key: ListenerKey, successor: &ListenerOptions) {
-        if self.listeners.adopt_rule(key, successor) {
-            self.set_routes(key, &successor.routes);
-        }
-    }
-
-    /// Replaces the routes of a listener. The backend of a removed route that still has calls is
-    /// freed by a later change, or with the listener.
-    fn set_routes(&mut self, key: ListenerKey, routes: &[RouteOptions]) {
-        for backend in self.listeners.set_routes(&mut self.io, key, routes) {
-            self.services.add(backend);
-        }
-        let unused = self.listeners.take_retired(key, |backend| self.calls.any_to(backend));
-        self.free_backends(unused);
-    }
-
-    /// Frees the state of backends that have no calls.
-    fn free_backends(&mut self, backends: Vec<Backend>) {
-        let io = &mut self.io;
-        for Backend { key, service, .. } in backends {
-            io.timers.forget(Timer::Held(key));
-            self.calls.held.remove(&key);
-            self.services.remove(io, key);
-            if io.names.release(service) {
-                io.timers.forget(Timer::Name(service));
-                self.services.remove_pool(service);
-            }
-        }
-    }
-
-    /// Follows the reload of a listener, whose configuration now has `rule`.
-    fn apply_rule(&mut self, key: ListenerKey, rule: Option<&Rule>) {
-        self.links.track(&mut self.io, key, self.listeners.get(key));
-        if let Some(rule) = rule {
-            self.abort_barred(key, rule);
-        }
-    }
-
-    /// Aborts the calls of a listener that `rule` does not admit, such as open WebSockets.
-    fn abort_barred(&mut self, key: ListenerKey, rule: &Rule) {
-        for call in self.calls.barred_by(key, rule, self.io.wall()) {
-            self.serve(|services, cx| services.abort(cx, call, Reason::Forbidden));
-        }
-    }
-
-    fn expire_links(&mut self) {
-        for key in self.links.check(&mut self.io) {
-            if let Some(rule) = self.listeners.get(key).rule.clone() {
-                self.abort_barred(key, &rule);
-            }
-            self.tunnels.report_link_expiry(&mut self.io, key);
-        }
-    }
-
-    /// Starts draining listeners whose IDs have been released.
-    fn remove_listeners(&mut self, keys: &[ListenerKey]) {
-        self.tunnels.stop(&mut self.io, keys);
-        for key in keys {
-            self.io.timers.want(Timer::Grace(Some(*key)), Some(self.io.now() + self.grace));
-        }
-        self.removed.extend(keys);
-    }
-
-    /// Frees the state of one removed listener whose tunnels have all closed. Returns `false` if
-    /// there is none.
-    fn free_removed(&mut self) -> bool {
-        let is_closed = |key: &mut ListenerKey| !self.tunnels.uplinks.serves(*key);
-        let Some(key) = self.removed.extract_if(.., is_closed).next() else { return false };
-        self.serve(|services, cx| replay::abort_all(services, cx, Some(key)));
-        self.serve(|services, cx| services.end_resumable(cx, Some(key)));
-        debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
-        self.check(|health, cx| health.remove(cx, key));
-        self.links.remove(key);
-        self.io.timers.forget(Timer::Grace(Some(key)));
-        self.tunnels.remove(&mut self.io, key);
-        let backends = self.listeners.remove(key);
-        self.free_backends(backends);
-        true
     }
 
     /// Starts a graceful shutdown: stops dialing and asks the server to send no new calls.
