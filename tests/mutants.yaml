@@ -729,7 +729,7 @@
   replace: "normalize_path(path).unwrap_or_else(|| path.to_vec())"
   killed-by: { tests: [agent::routes] }
 - name: a-dead-route-makes-its-listener-unhealthy
-  file: core/src/agent/calls/callers.rs
+  file: core/src/agent/calls/retry.rs
   find: "&& !self.listeners.is_route(backend)"
   replace: "&& (true || !self.listeners.is_route(backend))"
   killed-by: { tests: [agent::routes] }
@@ -754,7 +754,7 @@
   replace: "!full && (needed || !full)"
   killed-by: { tests: [server::calls::slow_client_misses_early_hints] }
 - name: interim-response-is-treated-as-final
-  file: core/src/agent/calls/callers.rs
+  file: core/src/agent/calls/retry.rs
   find: call.response < Response::Begun {
   replace: call.response == Response::None {
   killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
@@ -1527,7 +1527,7 @@
   replace: "attempt != self.attempt"
   killed-by: { tests: [agent::tcp] }
 - name: resuming-skips-the-agents-rule
-  file: core/src/agent/calls/callers.rs
+  file: core/src/agent/calls/admission.rs
   find: "listener.rule.as_deref().is_none_or(allows)"
   replace: "(listener.rule.as_deref().is_none_or(allows) || true)"
   killed-by: { tests: [agent::tcp] }

@@ -4,6 +4,7 @@
 //! for it.
 
 mod access;
+mod admission;
 mod callers;
 mod deferred_end;
 mod diagnosis;
@@ -13,6 +14,8 @@ pub(crate) mod link;
 mod prefix_rewrite;
 pub(super) mod replay;
 mod request;
+mod response;
+mod retry;
 
 pub(super) use callers::Callers;
 pub(super) use diagnosis::Findings;

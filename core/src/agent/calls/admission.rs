@@ -1,0 +1,228 @@
+//! The start of a call, and the responses with which the agent refuses one.
+
+use super::access::{Admitted, Denial};
+use super::callers::{Callers, STOP_SENDING};
+use super::{Call, CallId, Examiner, PrefixRewrite, Request, access, capture_start, heads, link};
+use crate::access::endpoints::passwords::{PasswordCheck, Progress};
+use crate::access::endpoints::{Refused, basic_challenge};
+use crate::access::login::wire;
+use crate::agent::capture::Direction;
+use crate::agent::in_process::client_address;
+use crate::agent::io::Timer;
+use crate::agent::listeners::ListenerKey;
+use crate::agent::message::Message;
+use crate::agent::services::Route;
+use crate::basics::id::{ConnId, StreamId};
+use crate::basics::reason::Reason;
+use crate::basics::varint::{narrow, wide};
+use crate::interface::host::Action;
+use crate::interface::host::recipient::Recipient;
+use crate::protocols::head::{RequestHead, text};
+use crate::protocols::http1::{framing, rules};
+use crate::protocols::rpc::{self, Word};
+use crate::protocols::tcp;
+use crate::proxy::answer::Reply;
+use crate::proxy::call::{self, Record, Response};
+use alloc::boxed::Box;
+use alloc::string::ToString as _;
+use http::Method;
+
+impl Callers<'_> {
+    /// Handles a new call from the server. Returns it if it needs a connection to the service, and
+    /// `None` if it has been refused or waits for a password check.
+    pub(crate) fn begin(
+        &mut self,
+        tunnel: ConnId,
+        key: ListenerKey,
+        stream: StreamId,
+        mut head: RequestHead,
+        end: bool,
+    ) -> Option<CallId> {
+        let listener = self.listeners.get(key);
+        // The body of an upgrade request must be buffered, so ignore the upgrade if the body
+        // exceeds `replay_bytes`. Real clients do not send such requests.
+        let offers = !end && head.fields.get("upgrade").is_some();
+        let upgrade = offers.then(|| narrow(framing::upgrade_body_length(&head.fields)));
+        let upgrade = upgrade.filter(|body| *body <= self.io.limits.replay_bytes);
+        let client = heads::connection(&head);
+        let selected = listener.routes.select(&head);
+        let path_route = selected.ok().flatten();
+        let backend = path_route.map_or(&listener.backend, |route| &route.backend);
+        let peer = backend.in_process.map(|_| client_address(&head));
+        let is_tcp = listener.tcp.is_some();
+        let is_withdrawn = is_tcp && listener.withdrawn;
+        let is_match = tcp::call::is_request(&head) == is_tcp && (!is_tcp || upgrade == Some(0));
+        let resumes = is_tcp && crate::protocols::resume::is_attempt(&head);
+        let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
+        let allowed = match &listener.rule {
+            Some(rule) => access::admit(rule, &mut head, end, self.io.wall()),
+            None => Ok(Admitted::default()),
+        };
+        let mut allowed =
+            allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| Denial::Rule((why, None))));
+        let route = Route::new(listener, backend, backend.http2(&head.fields, upgrade.is_some()));
+        let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
+        let address = (is_captured || is_tcp)
+            .then(|| client_address(&head).ip())
+            .filter(|ip| !ip.is_unspecified());
+        let user = (self.calls.log_requests || is_captured)
+            .then(|| wire::read_identity(&head.fields).map(|user| user.name().into()))
+            .flatten();
+        let stripped = path_route.filter(|route| route.strip_prefix);
+        let stripped = stripped.map(|route| Box::new(PrefixRewrite::new(&route.prefix, &head)));
+        let rewrite =
+            if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), backend) };
+        let mut record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
+        if let Some(stripped) = &stripped {
+            stripped.request(&mut head);
+        }
+        let tap = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
+            let to = (listener, backend);
+            let mut start = capture_start(self.io.now(), to, &head, route.http2, address);
+            start.user.clone_from(&user);
+            recorder.begin(start, end)
+        });
+        let is_examined = self.calls.diagnose_services && !is_tcp && backend.in_process.is_none();
+        let examiner = if is_examined { Examiner::new(&head) } else { Examiner::Off };
+        if let Some(record) = &mut record {
+            record.subject = user;
+        }
+        let id = self.calls.insert(Box::new(Call {
+            route,
+            request: Request::new(head, end, upgrade, client, peer),
+            tunnel: Some(tunnel),
+            stream,
+            tcp_client: address.filter(|_| is_tcp),
+            visitor: allowed.as_mut().ok().and_then(|admitted| admitted.visitor.take()),
+            is_resumable: false,
+            retry_until: self.io.now() + backend.retry_for,
+            moved: 0,
+            response: Response::None,
+            is_open_ended: false,
+            examiner,
+            continued: false,
+            defers_end,
+            deferred_end: None,
+            rewrite,
+            stripped,
+            record,
+            tap,
+        }));
+        self.uplinks.send(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
+        match allowed.map(|admitted| admitted.password) {
+            _ if !is_match => self.reset(id, Reason::NotImplemented, false),
+            // A refusal must also end the suspended connection, so its holder checks the rule.
+            _ if resumes => return Some(id),
+            _ if self.uplinks.is_paused() => self.reset(id, Reason::Paused, false),
+            _ if is_withdrawn => self.deny_tcp(id),
+            Err(_) | Ok(Some(_)) if is_tcp => self.deny_tcp(id),
+            Err(Denial::Rule(refused)) => self.deny(id, refused),
+            Err(Denial::Reply(reply, reason)) => self.answer(id, *reply, reason),
+            Ok(Some(check)) => return self.check_password(id, check),
+            Ok(None) => return Some(id),
+        }
+        None
+    }
+
+    /// Returns whether the listener of a TCP call admits its client, and otherwise resets the call.
+    pub(crate) fn admit_tcp(&mut self, id: CallId) -> bool {
+        let Some(call) = self.calls.get_mut(id) else { return false };
+        let listener = self.listeners.get(call.route.listener);
+        let allows = |rule| {
+            let admitted =
+                call.request.head().map(|it| access::admit(rule, &mut it.clone(), false, None));
+            matches!(admitted, Some(Ok(Admitted { password: None, .. })))
+        };
+        let is_admitted = !listener.withdrawn && listener.rule.as_deref().is_none_or(allows);
+        if !is_admitted {
+            self.deny_tcp(id);
+        }
+        is_admitted
+    }
+
+    /// Decides a call from the cache of passwords, or makes it wait for a hash.
+    fn check_password(&mut self, id: CallId, check: Box<PasswordCheck>) -> Option<CallId> {
+        match self.calls.passwords.check(self.io.now(), check, id) {
+            Progress::Decided(decision) => return self.password_decided(id, decision),
+            Progress::Waiting(Some(check)) => {
+                self.io.timers.want(Timer::Passwords, Some(check.deadline));
+                let letter = Message::CheckPassword(check);
+                self.io.push(Action::Letter { to: Recipient::Passwords.address(), letter });
+            }
+            Progress::Waiting(None) => {}
+        }
+        None
+    }
+
+    /// Handles the result of a call's password check. Returns the call if it needs a connection to
+    /// the service.
+    pub(crate) fn password_decided(
+        &mut self,
+        id: CallId,
+        decision: Result<(), Reason>,
+    ) -> Option<CallId> {
+        let listener = self.listeners.get(self.calls.get_mut(id)?.route.listener);
+        let Err(reason) = decision else { return Some(id) };
+        let is_wrong = reason == Reason::Unauthenticated;
+        let refused =
+            if is_wrong { basic_challenge(listener.endpoint.as_str()) } else { (reason, None) };
+        self.deny(id, refused);
+        None
+    }
+
+    /// Creates the access log record for a request.
+    fn record(&self, head: &RequestHead, http2: bool) -> Record {
+        let id = head.fields.get("x-request-id").map(text).unwrap_or_default();
+        let mut record = Record::new(self.io.now(), id, Some(head.method.clone()));
+        record.http2 = http2;
+        record.path = if self.calls.log_queries { text(head.target()) } else { call::path(head) };
+        if tcp::call::is_request(head) {
+            record.path = tcp::call::addresses(head).source.to_string();
+        }
+        record
+    }
+
+    /// Responds to a denied call with an error, without contacting the service.
+    fn deny(&mut self, id: CallId, (reason, hint): Refused) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let reply = access::refusal(call.request.head(), (reason, hint));
+        self.answer(id, reply, Some(reason));
+    }
+
+    /// Sends the agent's own response. With a `reason`, the call is logged as refused.
+    fn answer(&mut self, id: CallId, (head, bytes): Reply, reason: Option<Reason>) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let is_head = call.request.head().is_some_and(|head| head.method == Method::HEAD);
+        let end = is_head || bytes.is_empty();
+        if let Some(record) = &mut call.record {
+            record.status = head.status.as_u16();
+            record.bytes_out = if end { 0 } else { wide(bytes.len()) };
+            record.refused_by = reason.map(|_| "access".into());
+        }
+        let request_complete = call.request.is_complete();
+        self.calls.capture(id, |recorder, tap| {
+            let mut head = head.clone();
+            link::strip_response(&mut head.fields);
+            recorder.response(tap, self.io.now(), &head, end);
+            if !end {
+                recorder.data(tap, self.io.now(), Direction::Response, (&bytes, true));
+            }
+        });
+        self.send(id, Word::Response { head, end });
+        if !end {
+            self.send(id, Word::Data { bytes, end: true });
+        }
+        if !request_complete {
+            self.send(id, STOP_SENDING);
+        }
+        self.finish(id, reason);
+    }
+
+    /// Resets a denied TCP call, which cannot have an error response.
+    fn deny_tcp(&mut self, id: CallId) {
+        if let Some(record) = self.calls.get_mut(id).and_then(|call| call.record.as_mut()) {
+            record.refused_by = Some("access".into());
+        }
+        self.reset(id, Reason::Forbidden, false);
+    }
+}

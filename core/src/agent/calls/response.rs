@@ -1,0 +1,201 @@
+//! The forwarding of a service's response to the server.
+
+use super::Callers;
+use super::access::Visitor;
+use super::{CallId, DeferredEnd, link};
+use crate::access::endpoints::preflight::strip_preflight_response;
+use crate::access::login::cookie;
+use crate::agent::capture::Direction;
+use crate::agent::io::Timer;
+use crate::agent::uplinks::Uplinks;
+use crate::basics::reason::Reason;
+use crate::basics::varint::wide;
+use crate::protocols::head::{Fields, ResponseHead};
+use crate::protocols::http1::{Cause, Defect, rules};
+use crate::protocols::rpc::{self, Word};
+use crate::protocols::tunnel;
+use crate::proxy::call::{self, Response};
+use alloc::boxed::Box;
+use alloc::string::ToString as _;
+use bytes::BytesMut;
+use http::StatusCode;
+
+impl Callers<'_> {
+    /// Forwards the headers of an interim or final response. Returns `true` if that finishes the
+    /// call.
+    pub(crate) fn response(&mut self, id: CallId, mut head: ResponseHead, end: bool) -> bool {
+        let interim =
+            head.status.is_informational() && head.status != StatusCode::SWITCHING_PROTOCOLS;
+        let Some(call) = self.calls.all.get_mut(id.0) else { return true };
+        call.response = if interim { Response::Interim } else { Response::Begun };
+        call.request.forbid_retry();
+        let is_full = |conn| self.uplinks.tunnel(conn).is_some_and(tunnel::Machine::is_full);
+        let full = interim && call.tunnel.is_some_and(is_full);
+        if interim && !call::should_forward_interim(head.status, &mut call.continued, full) {
+            return false;
+        }
+        if let (Some(tap), Some(recorder), false) =
+            (&mut call.tap, &mut self.calls.recorder, interim)
+        {
+            recorder.response(tap, self.io.now(), &head, end);
+        }
+        if !interim {
+            let listener = self.listeners.get(call.route.listener);
+            call.is_open_ended = listener.tcp.is_none() && call::is_open_ended(&head);
+            call.examiner.response(self.listeners.backend_mut(call.route.backend), &head);
+        }
+        if let Some(rewrite) = &call.rewrite {
+            rewrite.response(&mut head);
+        }
+        if let Some(stripped) = &call.stripped {
+            stripped.response(&mut head);
+        }
+        if !interim && call.tunnel.is_some() {
+            self.calls.outcomes.statuses.add(head.status.as_u16());
+        }
+        // The response for a resumable connection is the agent's own, and contains the ticket.
+        if !call.is_resumable {
+            rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
+        }
+        match call.visitor.as_deref() {
+            Some(Visitor::Guest) => {
+                link::strip_response(&mut head.fields);
+                if !head.status.is_informational() {
+                    cookie::make_private(&mut head.fields);
+                }
+            }
+            Some(Visitor::Preflight) => {
+                strip_preflight_response(&mut head.fields);
+                if !(interim || end) {
+                    self.send_headers(id, Word::Response { head, end: true });
+                    self.discard_body(id);
+                    return false;
+                }
+            }
+            Some(Visitor::User(_)) | None => {}
+        }
+        call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
+        if end && call.must_defer_end() {
+            return self.defer_end(id, Word::Response { head, end });
+        }
+        self.send_headers(id, Word::Response { head, end });
+        end && self.end_response(id)
+    }
+
+    /// Logs a call whose caller needs no more of the response, and detaches the call from its
+    /// tunnel. It then ends like a replay that has timed out, which releases the connection.
+    fn discard_body(&mut self, id: CallId) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let (record, tap, listener) = (call.record.take(), call.tap.take(), call.route.listener);
+        call.tunnel = None;
+        if let Some((recorder, tap)) = self.calls.recorder.as_mut().zip(tap) {
+            recorder.finish(*tap, self.io.now(), None);
+        }
+        self.log(record, listener, None);
+        self.calls.outcomes.answered += 1;
+        self.calls.replays.push_back(id);
+        self.io.timers.want(Timer::Replay(id), Some(self.io.now()));
+    }
+
+    /// Forwards a chunk of the response body. Returns `true` if that finishes the call.
+    pub(crate) fn data(&mut self, id: CallId, bytes: BytesMut, end: bool) -> bool {
+        let Some(call) = self.calls.all.get_mut(id.0) else { return true };
+        if let Some(record) = call.record.as_mut().filter(|_| !call.is_resumable) {
+            record.bytes_out = record.bytes_out.saturating_add(wide(bytes.len()));
+        }
+        if let (Some(tap), Some(recorder)) = (&mut call.tap, &mut self.calls.recorder) {
+            recorder.data(tap, self.io.now(), Direction::Response, (&bytes, end));
+        }
+        if !call.examiner.is_off() {
+            call.examiner.data(self.io, self.listeners.backend_mut(call.route.backend), &bytes);
+        }
+        self.calls.busy.extend(call.count_body(bytes.len()));
+        if end && call.must_defer_end() {
+            self.send(id, Word::Data { bytes, end: false });
+            return self.defer_end(id, Word::Data { bytes: BytesMut::new(), end });
+        }
+        self.send(id, Word::Data { bytes, end });
+        end && self.end_response(id)
+    }
+
+    /// Forwards the response trailers. Returns `true` if that finishes the call.
+    pub(crate) fn trailers(&mut self, id: CallId, fields: Fields) -> bool {
+        self.calls.capture_trailers(self.io, id, Direction::Response, &fields);
+        if self.calls.get_mut(id).is_some_and(|call| call.must_defer_end()) {
+            return self.defer_end(id, Word::Trailers(fields));
+        }
+        self.send_headers(id, Word::Trailers(fields));
+        self.end_response(id)
+    }
+
+    /// Ends the response, but keeps its last stream event until the request ends or pauses.
+    fn defer_end(&mut self, id: CallId, word: Word) -> bool {
+        if let Some(call) = self.calls.get_mut(id) {
+            let end = DeferredEnd::new(self.io.now(), word, &self.io.limits);
+            self.io.timers.want(Timer::DeferredEnd(id), Some(end.due));
+            call.deferred_end = Some(Box::new(end));
+        }
+        self.end_response(id)
+    }
+
+    /// Handles the timer of a response whose end is deferred.
+    pub(crate) fn tick_deferred_end(&mut self, id: CallId) {
+        let due = self.calls.get_mut(id).and_then(|call| Some(call.deferred_end.as_ref()?.due));
+        if due.is_some_and(|due| due <= self.io.now()) {
+            self.release_end(id);
+        } else {
+            self.io.timers.want(Timer::DeferredEnd(id), due);
+        }
+    }
+
+    /// Sends the end of the response if it was deferred.
+    pub(super) fn release_end(&mut self, id: CallId) {
+        if let Some(end) = self.calls.get_mut(id).and_then(|call| call.deferred_end.take()) {
+            self.io.timers.forget(Timer::DeferredEnd(id));
+            self.send_headers(id, end.word);
+        }
+    }
+
+    fn end_response(&mut self, id: CallId) -> bool {
+        let Some(call) = self.calls.get_mut(id) else { return true };
+        call.response = Response::Ended;
+        let over = call.is_over();
+        if over {
+            self.finish(id, None);
+        }
+        over
+    }
+
+    /// Sends response headers or trailers to the server, and reports an error if they exceed the
+    /// node's size limit. The tunnel also resets the call in that case, but the call may be removed
+    /// before that reset is polled, so the error is reported here.
+    fn send_headers(&mut self, id: CallId, word: Word) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let (Some(conn), stream) = (call.tunnel, call.stream) else { return };
+        let aborted =
+            |uplinks: &Uplinks| Some(uplinks.tunnel(conn)?.rpc().aborted_oversized(stream));
+        if aborted(self.uplinks) != Some(false) {
+            return;
+        }
+        let status = if let Word::Response { head, .. } = &word { Some(head.status) } else { None };
+        self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word });
+        if aborted(self.uplinks) == Some(true) {
+            if let Some(record) = &mut call.record {
+                record.reason = Some(Reason::BadResponse);
+            }
+            self.calls.capture(id, |_, tap| tap.reason = Some(Reason::BadResponse));
+            self.report_defect(id, Defect::for_response(Cause::TooLargeForNode));
+        } else if let Some((record, status)) = call.record.as_mut().zip(status) {
+            record.status = status.as_u16();
+        }
+    }
+
+    /// Reports that the service sent an invalid response.
+    pub(crate) fn report_defect(&mut self, id: CallId, defect: Defect) {
+        self.calls.capture(id, |_, tap| tap.detail = Some(defect.to_string()));
+        if let Some(call) = self.calls.get_mut(id) {
+            call.examiner.defect(self.io, self.listeners.backend_mut(call.route.backend), &defect);
+            self.listeners.report_defect(self.io, call.route.backend, defect);
+        }
+    }
+}

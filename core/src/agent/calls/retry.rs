@@ -1,0 +1,117 @@
+//! Holding, retrying and failing calls whose connection to the service has failed.
+
+use super::CallId;
+use super::Callers;
+use crate::agent::backends::BackendKey;
+use crate::agent::io::Timer;
+use crate::basics::reason::Reason;
+use crate::interface::host::Fault;
+use crate::protocols::rpc::{Reset, Word};
+use crate::proxy::call::Response;
+use alloc::string::ToString as _;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+impl Callers<'_> {
+    /// Handles a call for which no connection to its service could be established: holds the call
+    /// if it has time left to retry, and fails it otherwise.
+    pub(crate) fn unreachable(&mut self, id: CallId, fault: Fault) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        let backend = call.route.backend;
+        self.listeners.set_unreachable(self.io, backend, fault);
+        call.examiner.unreachable(self.io, self.listeners.backend_mut(backend), fault);
+        call.route.disconnect();
+        // With HTTP/2, a timeout can also concern a service that accepts connections.
+        if matches!(fault, Fault::TimedOut | Fault::Unreachable)
+            && !call.route.http2
+            && self.listeners.backend(backend).in_process.is_none()
+            && !self.listeners.is_route(backend)
+        {
+            self.calls.unanswered.push((backend.listener, fault));
+        }
+        self.calls.capture(id, |_, tap| tap.detail = Some(fault.to_string()));
+        if self.may_retry(id) {
+            self.hold(backend, id);
+        }
+    }
+
+    /// Returns the held calls of a backend that must try to connect now: all of them if the service
+    /// is reachable again, and otherwise one. Fails the calls that have no time left.
+    pub(crate) fn retry_held(&mut self, backend: BackendKey) -> Vec<CallId> {
+        let is_back = !self.listeners.backend(backend).unreachable;
+        let mut released = Vec::new();
+        for id in self.calls.held.remove(&backend).unwrap_or_default() {
+            if is_back && self.calls.get_mut(id).is_some() {
+                released.push(id);
+            } else if self.may_retry(id) {
+                if released.is_empty() { released.push(id) } else { self.hold(backend, id) }
+            }
+        }
+        released
+    }
+
+    /// Returns `true` if a call without a connection has time left to retry, and fails it otherwise.
+    fn may_retry(&mut self, id: CallId) -> bool {
+        let Some(call) = self.calls.get_mut(id) else { return false };
+        let (has_time, started) = (self.io.now() < call.retry_until, call.request.is_started());
+        if !has_time {
+            self.reset_unreachable(id, started);
+        }
+        has_time
+    }
+
+    fn hold(&mut self, backend: BackendKey, id: CallId) {
+        self.calls.held.entry(backend).or_default().push_back(id);
+        self.io.timers.want(Timer::Held(backend), Some(self.io.now() + RETRY_INTERVAL));
+    }
+
+    /// Fails a call in flight because its service has stopped answering liveness probes.
+    pub(crate) fn unresponsive(&mut self, id: CallId) {
+        let Some(call) = self.calls.get_mut(id) else { return };
+        self.listeners.set_unreachable(self.io, call.route.backend, Fault::TimedOut);
+        self.reset_unreachable(id, true);
+    }
+
+    /// Fails a call whose service is unreachable. For a path route, the node gets another reason, so
+    /// that it retries the call but keeps using the tunnel for the other paths.
+    fn reset_unreachable(&mut self, id: CallId, started: bool) {
+        let is_route =
+            self.calls.get_mut(id).is_some_and(|call| self.listeners.is_route(call.route.backend));
+        let reason = if is_route { Reason::RouteUnreachable } else { Reason::ServiceUnreachable };
+        self.send(id, Word::Reset(Reset { reason, started }));
+        self.finish(id, Some(Reason::ServiceUnreachable));
+    }
+
+    /// Handles a connection failure during a call. Returns `true` if the call must be retried on
+    /// another connection, and otherwise finishes it.
+    pub(crate) fn fail(&mut self, id: CallId, reason: Reason, may_retry: bool, sent: bool) -> bool {
+        let Some(call) = self.calls.get_mut(id) else { return false };
+        call.route.disconnect();
+        if call.request.retry(may_retry && call.response == Response::None, sent) {
+            return true;
+        }
+        let started = call.request.is_started();
+        if reason == Reason::ConnectionLost && call.response == Response::None {
+            call.examiner.closed(self.io, self.listeners.backend_mut(call.route.backend));
+        }
+        if call.response < Response::Begun && reason == Reason::WriteTimeout {
+            // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
+            // failure of the tunnel rather than of the service.
+            self.send(id, Word::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
+            self.finish(id, Some(reason));
+        } else if call.response < Response::Begun {
+            // Report `BadResponse`, unless the request's own framing caused the failure.
+            let is_request_error = reason == Reason::BadFraming;
+            self.reset(id, if is_request_error { reason } else { Reason::BadResponse }, started);
+        } else if call.response == Response::Ended {
+            // The service responded in full and closed without reading the rest of the request.
+            self.stop_request(id);
+        } else {
+            self.reset(id, reason, true);
+        }
+        false
+    }
+}
+
+/// The interval between attempts to connect, however many calls are held.
+const RETRY_INTERVAL: Duration = Duration::from_millis(100);
