@@ -206,6 +206,8 @@ impl Http1Connection {
 }
 
 impl Connection for Http1Connection {
+    delegate_to_exchange!();
+
     fn inactivity(&self) -> Option<Inactivity> {
         let idle = !self.exchange.is_open() && self.http.is_idle();
         self.client.inactivity(idle, self.http.waits_for_client())
@@ -276,10 +278,6 @@ impl Connection for Http1Connection {
         self.http.room()
     }
 
-    fn role(&self) -> Role {
-        Role::Client
-    }
-
     fn expire(&mut self, now: Instant) {
         self.client.clock.advance(now);
         self.feed(http1::Input::Last);
@@ -329,14 +327,6 @@ impl Connection for Http1Connection {
         self.pump();
     }
 
-    fn call(&self, serial: u64) -> Option<&Call> {
-        self.exchange.call(serial)
-    }
-
-    fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
-        self.exchange.call_mut().into_iter().for_each(visit);
-    }
-
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.client.active = self.client.clock.advance(now);
         self.client.update_detached(serial, &word);
@@ -361,27 +351,6 @@ impl Connection for Http1Connection {
             self.exchange.revoked(&mut self.client, revocation);
             self.pump();
         }
-    }
-
-    fn admission(&mut self) -> Option<&mut Admission> {
-        Some(&mut self.client.admission)
-    }
-
-    fn token_endpoints(&self) -> Vec<EndpointId> {
-        self.exchange.token_endpoint().into_iter().collect()
-    }
-
-    fn tokens(&mut self) -> Vec<(Port, Token)> {
-        self.exchange.token().into_iter().collect()
-    }
-
-    fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
-        self.exchange.give_up(&mut self.client, Reason::Draining);
-        core::mem::take(&mut self.client.actions)
-    }
-
-    fn calls_in_flight(&self) -> usize {
-        usize::from(self.exchange.is_open())
     }
 }
 

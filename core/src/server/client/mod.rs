@@ -1,5 +1,44 @@
 //! Client connections on the proxy port, and the rewriting of headers between clients and services.
 
+/// Implements the methods of `Connection` that are the same for all connections that consist of
+/// the fields `client` and `exchange`, and so have at most one call.
+macro_rules! delegate_to_exchange {
+    () => {
+        fn role(&self) -> Role {
+            Role::Client
+        }
+
+        fn call(&self, serial: u64) -> Option<&Call> {
+            self.exchange.call(serial)
+        }
+
+        fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
+            self.exchange.call_mut().into_iter().for_each(visit);
+        }
+
+        fn admission(&mut self) -> Option<&mut Admission> {
+            Some(&mut self.client.admission)
+        }
+
+        fn token_endpoints(&self) -> Vec<EndpointId> {
+            self.exchange.token_endpoint().into_iter().collect()
+        }
+
+        fn tokens(&mut self) -> Vec<(Port, Token)> {
+            self.exchange.token().into_iter().collect()
+        }
+
+        fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
+            self.exchange.give_up(&mut self.client, Reason::Draining);
+            core::mem::take(&mut self.client.actions)
+        }
+
+        fn calls_in_flight(&self) -> usize {
+            usize::from(self.exchange.is_open())
+        }
+    };
+}
+
 mod chunked_offer;
 mod exchange;
 mod forward;

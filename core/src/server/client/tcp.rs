@@ -329,6 +329,8 @@ impl TcpConnection {
 }
 
 impl Connection for TcpConnection {
+    delegate_to_exchange!();
+
     fn start(&mut self, now: Instant) {
         self.client.clock.advance(now);
         if matches!(self.stage, Stage::New(_)) {
@@ -382,10 +384,6 @@ impl Connection for TcpConnection {
         self.stream.room()
     }
 
-    fn role(&self) -> Role {
-        Role::Client
-    }
-
     fn drain(&mut self, now: Instant, step: Step) {
         self.client.clock.advance(now);
         if matches!(step, Step::Finish | Step::Close) {
@@ -425,14 +423,6 @@ impl Connection for TcpConnection {
         self.with(now, |exchange, client| exchange.wrong_protocol(client, serial));
     }
 
-    fn call(&self, serial: u64) -> Option<&Call> {
-        self.exchange.call(serial)
-    }
-
-    fn visit_calls(&mut self, visit: &mut dyn FnMut(&mut Call)) {
-        self.exchange.call_mut().into_iter().for_each(visit);
-    }
-
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.with(now, |exchange, client| exchange.tcp_callee_event(client, serial, word));
     }
@@ -443,26 +433,5 @@ impl Connection for TcpConnection {
 
     fn revoked(&mut self, now: Instant, revocation: &Revocation) {
         self.with(now, |exchange, client| exchange.revoked(client, revocation));
-    }
-
-    fn token_endpoints(&self) -> Vec<EndpointId> {
-        self.exchange.token_endpoint().into_iter().collect()
-    }
-
-    fn tokens(&mut self) -> Vec<(Port, Token)> {
-        self.exchange.token().into_iter().collect()
-    }
-
-    fn admission(&mut self) -> Option<&mut Admission> {
-        Some(&mut self.client.admission)
-    }
-
-    fn abandon(&mut self, _now: Instant) -> VecDeque<Action> {
-        self.exchange.give_up(&mut self.client, Reason::Draining);
-        core::mem::take(&mut self.client.actions)
-    }
-
-    fn calls_in_flight(&self) -> usize {
-        usize::from(self.exchange.is_open())
     }
 }
