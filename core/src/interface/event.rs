@@ -343,6 +343,8 @@ pub struct ListenerAccess {
     pub shared: bool,
     /// Whether the listener gets no calls, because another agent requires credentials.
     pub standby: bool,
+    /// The paths for which the agent does not require its password, login or link.
+    pub public_paths: Vec<String>,
 }
 
 /// Why a draining node stopped waiting for its agents to move.

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, settings};
+use pico_core::endpoints::PathPattern;
 use pico_core::event::Event;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Host as _, Input};
@@ -413,6 +414,50 @@ fn link_and_allow_list_take_precedence_like_a_password() {
         rig.connect(conn);
         assert!(rig.text(conn).contains("x-pico-protection: exclusive"));
     }
+}
+
+fn with_public_hooks(mut options: Options) -> Options {
+    let rule = options.listeners[0].rule.as_mut().unwrap();
+    rule.public_paths.extend(PathPattern::parse("/hooks/*"));
+    options
+}
+
+#[test]
+fn public_path_needs_no_credentials_and_passes_none_to_the_service() {
+    let password = format!("Authorization: {}", basic("ann:sesame"));
+    for (options, credentials, secret) in [
+        (private(), COOKIE, SECRET),
+        (allowing(&["ann@example.com"]), ANN, "ann"),
+        (with_password(), &*password, "authorization"),
+    ] {
+        let mut site = Site::start(with_public_hooks(options));
+        let signed = site.ask("POST", "/hooks/a", &["Authorization: Bearer t"]);
+        assert!(signed.request.contains("bearer t"), "{signed:?}");
+        let headers = [credentials, "X-Forwarded-User: root", "X-HTTP-Method-Override: DELETE"];
+        let served = site.ask("POST", "/hooks/a", &headers);
+        assert_eq!(served.head.status, 200);
+        for removed in [secret, "root", "delete"] {
+            assert!(!served.request.contains(removed), "{served:?}");
+        }
+        for path in ["/", "/hooks", "/hooks/../admin", "/hooks/%2e%2e/admin", "/a?/hooks/a"] {
+            assert_eq!(site.ask("GET", path, &[]).request, "", "{path}");
+        }
+    }
+}
+
+#[test]
+fn reload_closes_a_websocket_whose_path_is_no_longer_public() {
+    let public = |entry| {
+        let mut options = allowing(&[entry]);
+        options.listeners[0].rule.as_mut().unwrap().public_paths.extend(PathPattern::parse("/"));
+        options
+    };
+    let mut site = Site::start(public("user:1"));
+    let socket = site.websocket("Accept: */*");
+    site.reload(public("user:2"));
+    assert!(!site.has_closed(socket));
+    site.reload(allowing(&["user:2"]));
+    assert!(site.has_closed(socket));
 }
 
 #[test]

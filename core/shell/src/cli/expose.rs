@@ -121,6 +121,13 @@ fn access_flags(protocol: &str) -> Vec<Arg> {
         flag(PRIVATE, "Print a link, and allow only clients that have opened it"),
         option(ALLOW, "ACCOUNT", "Require a browser login, such as '*@example.com' or group:NAME")
             .action(ArgAction::Append),
+        option(
+            PUBLIC_PATHS,
+            "PATH,...",
+            "Require no credentials for these paths, as in '/hooks/*'",
+        )
+        .alias("public-path")
+        .action(ArgAction::Append),
         option(LINK_LIFETIME, "DURATION", "Time after which the link expires [default: 24h]")
             .hide_short_help(true),
         option(CORS_PREFLIGHT, "true|false", "Pass CORS preflight requests without credentials")
@@ -140,7 +147,7 @@ fn set_access(agent: &mut Agent, name: &str, matches: &ArgMatches) -> Result<(),
         }
         agent.set_access(PRIVATE, ["true"].into_iter()).map_err(Refusal)?;
     }
-    for key in [ALLOW, LINK_LIFETIME, CORS_PREFLIGHT] {
+    for key in [ALLOW, PUBLIC_PATHS, LINK_LIFETIME, CORS_PREFLIGHT] {
         if let Ok(Some(values)) = matches.try_get_many::<String>(key) {
             let set = agent.set_access(key, values.map(String::as_str));
             set.map_err(|why| Refusal(format!("--{key}: {why}")))?;
@@ -162,6 +169,7 @@ pub(super) fn wrong_protocol(command: &Command, flag: &str) -> Option<&'static s
         }
         ROUTE | SPA if has(PRIVATE) => Some("--route and --spa apply only to HTTP"),
         CORS_PREFLIGHT if has(PRIVATE) => Some("--cors-preflight applies only to HTTP"),
+        PUBLIC_PATHS if has(PRIVATE) => Some("--public-paths applies only to HTTP"),
         BASIC_AUTH if has(PRIVATE) => Some(
             "--basic-auth applies only to HTTP; for TCP, use --private or --service.access.networks",
         ),
@@ -308,6 +316,7 @@ const ENDPOINT: &str = "endpoint";
 const JSON: &str = "json";
 const LINK_LIFETIME: &str = "link-lifetime";
 const PRIVATE: &str = "private";
+const PUBLIC_PATHS: &str = "public-paths";
 const QUIET: &str = "quiet";
 const ROUTE: &str = "route";
 const SPA: &str = "spa";

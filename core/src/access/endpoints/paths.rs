@@ -2,6 +2,7 @@
 //! a rule (`spec/access.md`).
 
 use crate::protocols::head::RequestHead;
+use alloc::string::String;
 use alloc::vec::Vec;
 use http::Method;
 
@@ -21,6 +22,11 @@ impl PathPattern {
         let is_path = path.starts_with('/') && !path.contains(['*', '?', '#']);
         let start = normalize(path.as_bytes()).filter(|_| is_path)?;
         Some(Self { start, is_exact })
+    }
+
+    /// Returns the pattern as text, in its normalized form.
+    pub(crate) fn to_text(&self) -> String {
+        String::from_utf8_lossy(&self.start).into_owned() + if self.is_exact { "" } else { "*" }
     }
 
     /// Returns the normalized path, and whether it must match exactly.

@@ -4,7 +4,8 @@ use super::link::{self, Presented};
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_overrides;
 use crate::access::endpoints::{
-    Authentication, Lookup, Refused, Rule, Users, basic_challenge, basic_credentials, look_up,
+    Authentication, Lookup, PathPattern, Refused, Rule, Users, basic_challenge, basic_credentials,
+    look_up,
 };
 use crate::access::login::{AllowList, Identity, cookie, wire};
 use crate::basics::reason::Reason;
@@ -35,6 +36,8 @@ pub(super) enum Visitor {
     User(Identity),
     /// The request is a CORS preflight, which needs no credentials.
     Preflight,
+    /// The request has one of these public paths.
+    Public(Vec<PathPattern>),
 }
 
 /// Why a request does not reach the service.
@@ -66,21 +69,29 @@ pub(super) fn admit(
         | Authentication::Login(_) => None,
     };
     clients(&head.fields).into_iter().try_for_each(|client| rule.check_client(client))?;
+    let is_tcp = || crate::protocols::tcp::call::is_request(head);
+    let is_public = rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
     if let Some((link, Presented::Key(has_key))) = presented {
         return Err(link::open(link, has_key, &head.fields, now));
-    } else if rule.needs_http() && crate::protocols::tcp::call::is_request(head) {
+    } else if rule.needs_http() && is_tcp() {
         return Err((Reason::Forbidden, None).into());
     } else if end && rule.admits_preflight(head) {
         admit_preflight(rule, head)?;
         return Ok(Admitted { password: None, visitor: Some(Box::new(Visitor::Preflight)) });
     }
     rule.check_request(head, Some(&head.method))?;
-    if rule.needs_http() {
+    if rule.needs_http() || is_public {
         strip_overrides(&mut head.fields);
     }
     let (password, visitor) = match &rule.authentication {
         Authentication::Token | Authentication::Public => (None, None),
+        _ if is_public => {
+            rule.strip_password(&mut head.fields);
+            cookie::strip_request(&mut head.fields);
+            wire::set_forwarded(&mut head.fields, None);
+            (None, Some(Visitor::Public(rule.public_paths.clone())))
+        }
         Authentication::Basic(users) => (check_password(rule, users, head)?, None),
         Authentication::Login(allow) => (None, Some(Visitor::User(admit_user(allow, head)?))),
         Authentication::Link(link) => {
@@ -98,6 +109,9 @@ pub(super) fn may_continue(rule: &Rule, visitor: Option<&Visitor>, now: Option<W
     match (&rule.authentication, visitor) {
         (Authentication::Link(link), Some(Visitor::Guest)) => link.seconds_left(now).is_some(),
         (Authentication::Login(allow), Some(Visitor::User(user))) => allow.allows(user),
+        (Authentication::Link(_) | Authentication::Login(_), Some(Visitor::Public(paths))) => {
+            paths.iter().all(|path| rule.public_paths.contains(path))
+        }
         (Authentication::Link(_) | Authentication::Login(_), _) => {
             matches!(visitor, Some(Visitor::Preflight))
         }

@@ -72,6 +72,7 @@ impl Callers<'_> {
                     return false;
                 }
             }
+            Some(Visitor::Public(_)) => link::strip_response(&mut head.fields),
             Some(Visitor::User(_)) | None => {}
         }
         call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));

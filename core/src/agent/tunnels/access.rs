@@ -1,5 +1,6 @@
 //! Combines a listener's own restrictions with the reports of its nodes (`spec/precedence.md`).
 
+use crate::access::endpoints::PathPattern;
 use crate::access::private_link::PrivateLink;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey};
@@ -16,6 +17,7 @@ use core::time::Duration;
 #[derive(Default, Debug)]
 pub(super) struct AccessView {
     own: Vec<Restriction>,
+    public_paths: Vec<String>,
     tunnels: Vec<Tunnel>,
     /// The nodes of closed tunnels, which gossip may still list.
     former: Vec<Boot>,
@@ -50,13 +52,15 @@ impl AccessView {
         let link = listener.link().map(|link| {
             Box::new(LinkReport { link: link.clone(), reported: None, wait_until: None })
         });
-        Self { own: own.collect(), link, ..Self::default() }
+        let guarded = listener.rule.iter().filter(|rule| rule.authentication.is_required(false));
+        let public_paths = guarded.flat_map(|rule| &rule.public_paths).map(PathPattern::to_text);
+        Self { own: own.collect(), public_paths: public_paths.collect(), link, ..Self::default() }
     }
 
     /// Adopts the restrictions of a listener that has been updated in place.
     pub(super) fn update(&mut self, listener: &Listener) {
-        let Self { own, link, .. } = Self::new(listener);
-        self.own = own;
+        let Self { own, public_paths, link, .. } = Self::new(listener);
+        (self.own, self.public_paths) = (own, public_paths);
         if self.link.as_ref().map(|it| &it.link) != listener.link() {
             self.link = link;
         }
@@ -111,7 +115,8 @@ impl AccessView {
         // An older node keeps sending calls.
         let standby =
             tunnels.clone().all(|it| it.report.as_ref().map_or(it.is_supported, |it| it.standby));
-        let access = ListenerAccess { restrictions, complete, shared, standby };
+        let public_paths = self.public_paths.clone();
+        let access = ListenerAccess { restrictions, complete, shared, standby, public_paths };
         (self.reported.replace(access.clone()).as_ref() != Some(&access)).then_some(access)
     }
 

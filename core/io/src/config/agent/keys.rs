@@ -63,6 +63,7 @@ pub static KEYS: Keys<Agent> = Keys {
         "access.private",
         "access.link-lifetime",
         "access.allow",
+        "access.public-paths",
         "access.cors-preflight",
         "tls.root-cas",
         "tls.cert",
@@ -268,6 +269,13 @@ const ACCESS: &[Key<Agent>] = &[
         help: "Require a browser login as one of these accounts, such as ann@example.com, \
                *@example.com or group:support. The server must have a login provider",
         set: |a, text| a.access.set("allow", text),
+    },
+    Key {
+        name: "service.access.public-paths",
+        value: "PATH...",
+        default: "",
+        help: "Require no password, login or link for these paths, such as /hooks/*",
+        set: |a, text| a.access.set("public-paths", text),
     },
     Key {
         name: "service.access.cors-preflight",

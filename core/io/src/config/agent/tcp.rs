@@ -190,6 +190,7 @@ pub(super) const HTTP_KEYS: &[&str] = &[
     "service.timeout.body",
     "service.keep-alive",
     "service.access.link-lifetime",
+    "service.access.public-paths",
     "service.access.cors-preflight",
     "access-log.query",
 ];

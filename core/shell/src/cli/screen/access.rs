@@ -5,6 +5,10 @@ use pico_core::event::{ListenerAccess, Restriction};
 /// Returns the lines for a listener. `name` precedes each text, and may be empty.
 pub(super) fn lines(name: &str, access: &ListenerAccess) -> Vec<String> {
     let mut lines = vec![format!("Access     {name}{}", describe(access))];
+    if !access.public_paths.is_empty() {
+        let paths = access.public_paths.join(", ");
+        lines.push(format!("Public     {name}the agent requires no credentials for {paths}"));
+    }
     if access.shared && !access.standby {
         lines.push(format!("Shared     {name}{SHARED}"));
     }

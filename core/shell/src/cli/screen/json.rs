@@ -35,11 +35,12 @@ pub(super) fn inspector(url: &str) -> String {
 
 /// Formats the `access` event, which describes who can reach a listener.
 pub(super) fn access(endpoint: &str, service: &str, access: &ListenerAccess) -> String {
-    let ListenerAccess { restrictions, complete, shared, standby, .. } = access;
+    let ListenerAccess { restrictions, complete, shared, standby, public_paths, .. } = access;
     let is_public = !standby && restrictions.iter().all(|it| *it == Restriction::Requests);
     let fields = json!({
         "clients": if is_public { "anyone" } else { "restricted" },
         "restrictions": restrictions.iter().map(|it| it.name()).collect::<Vec<_>>(),
+        "public_paths": public_paths,
         "complete": complete,
         "shared": shared,
         "standby": standby,
