@@ -733,6 +733,11 @@
   find: "&& !self.listeners.is_route(backend)"
   replace: "&& (true || !self.listeners.is_route(backend))"
   killed-by: { tests: [agent::routes] }
+- name: one-public-path-opens-all-paths-of-an-agent
+  file: core/src/agent/calls/access.rs
+  find: "rule.has_public_path(head)"
+  replace: "!rule.public_paths.is_empty()"
+  killed-by: { tests: [agent::gates] }
 - name: internal-headers-reach-the-service
   file: core/src/agent/calls/heads.rs
   find: "upgrade, rules::is_pico"
@@ -1624,8 +1629,8 @@
   killed-by: { tests: [command::setup::management::tokio::lists_and_backups] }
 - name: rule-set-drops-the-other-lists
   file: core/shell/src/cli/manage/rule.rs
-  find: "|| unset.contains(&key)"
-  replace: "|| !list.is_empty()"
+  find: "!unset.contains(&key.as_str())"
+  replace: "!unset.contains(&key.as_str()) && key != \"paths\""
   killed-by: { tests: [command::setup::management::tokio::rule_set_keeps] }
 
 # Traffic

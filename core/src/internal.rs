@@ -134,9 +134,10 @@ pub mod link {
 /// Access rules, as they are written and as they are enforced.
 pub mod rules {
     pub use crate::access::endpoints::keys::{AccessMode, Invalid, KEYS, Key, RuleKeys};
+    pub use crate::access::endpoints::pasted::{clean, clean_user};
     pub use crate::access::endpoints::rule::{Authentication, Rule};
     pub use crate::access::endpoints::rules::Rules;
-    pub use crate::access::endpoints::values::{network, switch};
+    pub use crate::access::endpoints::values::{literal_path, network, switch};
 }
 
 /// Hashed passwords, and the messages through which a driver verifies them.

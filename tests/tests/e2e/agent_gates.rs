@@ -128,7 +128,7 @@ fn password_leaves_preflights_and_authorization_to_the_service(on: &'static Runt
     let far = node(on, "n2", &[&near]);
     let target = service.target();
     let _probe = agent(on, &near, &["http", &target, "--name=probe"]);
-    let flags = ["http", &target, "--name=shop", "--basic-auth=a:b", "--cors-preflight"];
+    let flags = ["http", &target, "--name=shop", "--basic-auth=“a:b”", "--cors-preflight"];
     let _agent = agent(on, &near, &flags);
     wait_until_served(far.proxy, "probe");
     for server in [&near, &far] {
@@ -173,6 +173,10 @@ fn unenforceable_or_conflicting_access_is_a_usage_error(on: &Runtime) {
         ("http 1 --link-lifetime=1h", "--private"),
         ("http 1 --private --link-lifetime=0s", "--link-lifetime"),
         ("http 1 --private --quiet", "--quiet"),
+        ("http 1 --private --public-paths=/users/:id", "--public-paths"),
+        ("tcp 1 --public-paths=/a", "HTTP"),
+        ("tcp 1 --service.access.public-paths=/a", "TCP"),
+        ("http 1 --route=^/api=2", "--route"),
         ("tcp 1 --allow=user:1", "HTTP"),
         ("tcp 1 --service.access.allow=user:1", "TCP"),
         ("tcp 1 --service.access.cors-preflight=true", "TCP"),

@@ -43,6 +43,16 @@ fn rule_applies_to_a_request_that_already_waits_on_an_open_connection() {
 }
 
 #[test]
+fn values_are_split_and_cleaned_as_in_flags() {
+    let rig = &mut node(0);
+    let rule = ok(rig, "PUT /rules/a", r#"{"allow": "“@x.org”, group:a,b", "methods": "get|put"}"#);
+    assert_eq!(rule["allow"], serde_json::json!(["*@x.org", "group:a,b"]));
+    assert_eq!(rule["methods"], serde_json::json!(["GET", "PUT"]));
+    assert!(rule["warnings"].to_string().contains("group:a,b"), "{rule}");
+    assert_eq!(ok(rig, "PUT /rules/a", r#"{"users": ["“ann:x”"]}"#)["users"][0], "ann");
+}
+
+#[test]
 fn public_paths_and_preflights_need_no_credentials() {
     const PREFLIGHT: &str = "origin: https://a.test\r\naccess-control-request-method: PUT\r\n";
     let rig = &mut node(0);

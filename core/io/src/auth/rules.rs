@@ -11,6 +11,7 @@ use crate::parse::list::{FileErrors, Items, given, list, parse_each};
 use crate::transport::tls::ClientTls;
 use jsonwebtoken::Algorithm;
 use pico_core::internal::Role;
+use pico_core::internal::rules::clean;
 use serde::Deserialize;
 use serde_json::Value;
 use serde_saphyr::Spanned;
@@ -138,6 +139,14 @@ fn warn_of_overlaps(rule: &Rule, line: u64, flaws: &mut FileErrors) {
     }
 }
 
+/// Returns whether a value of `match` looks like a regular expression, a template or a list.
+fn is_foreign_pattern(value: &str) -> bool {
+    value.starts_with(['^', '.'])
+        || ["/.*", ":.*", "-.*", "\\.", "{"].iter().any(|part| value.contains(part))
+        || value.contains('(') && value.contains('|')
+        || value.contains(',') && !value.contains('=')
+}
+
 /// Two fragments for error messages about the rules file: an example of a rule's first line, and
 /// what an empty list (`[]`) means.
 const FORM: (&str, &str) = ("issuer: https://accounts.example.com", "allows nothing");
@@ -161,13 +170,18 @@ impl RawRule {
                 applications would be accepted";
             flaws.add(self.audience.referenced.line(), why.into());
         }
-        let audience = parse_each("audience", self.audience, flaws, |one| Ok(one.to_owned()));
+        let audience = parse_each("audience", self.audience, flaws, |one| Ok(clean(one)));
         if let Some(blank) = self.claims.as_ref().filter(|given| given.value.is_empty()) {
             let why = "match is empty, so the rule accepts EVERY TOKEN of its issuer and audience; \
                 list the required claims, or remove the key";
             flaws.warn(blank.referenced.line(), why.into());
         }
         let claims = self.claims.map(|given| given.value).unwrap_or_default();
+        for (name, value) in claims.iter().filter(|(_, value)| is_foreign_pattern(value)) {
+            let why = "is compared literally, except for *; lists and regular expressions are not \
+                supported, so write one rule for each value";
+            flaws.warn(line, format!("match: {name}: {value:?} {why}"));
+        }
         let algorithms = self.algorithms.map(|given| {
             let given =
                 Spanned::new(given.value.unwrap_or_default(), given.referenced, given.defined);
@@ -183,15 +197,16 @@ impl RawRule {
                     .map_err(|_| format!("expected an algorithm such as ES256, not {name:?}"))
             })
         });
-        let endpoints =
-            self.endpoints.map(|given| parse_each("endpoints", given, flaws, Template::parse));
+        let endpoints = self
+            .endpoints
+            .map(|given| parse_each("endpoints", given, flaws, |it| Template::parse(&clean(it))));
         Some(Rule {
             name: self.name.unwrap_or_else(|| self.issuer.clone()),
             issuer: self.issuer,
             audience,
             keys: keys?,
             algorithms: algorithms.unwrap_or_default(),
-            claims: claims.iter().map(|(name, is)| (Claim::new(name), is.clone())).collect(),
+            claims: claims.iter().map(|(name, is)| (Claim::new(&clean(name)), clean(is))).collect(),
             endpoints: endpoints.unwrap_or_default(),
             role,
         })
@@ -274,6 +289,23 @@ mod tests {
         ] {
             let rules = parse_rule(more, Endpoints::Required).unwrap();
             assert_eq!(rules.warnings.len(), count, "{more}");
+        }
+    }
+
+    #[test]
+    fn claim_value_in_another_syntax_gets_a_warning() {
+        for (value, count) in [
+            ("^repo:a/b$", 1),
+            ("repo:a/.*", 1),
+            ("(dev|ops)", 1),
+            ("dev, ops", 1),
+            ("cn=a,ou=b", 0),
+            ("auth0|1", 0),
+            ("“repo:a/*”", 0),
+        ] {
+            let more = format!("endpoints: “a”, match: {{sub: '{value}'}}");
+            let rules = parse_rule(&more, Endpoints::Required).unwrap();
+            assert_eq!(rules.warnings.len(), count, "{value}");
         }
     }
 

@@ -12,7 +12,7 @@ use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::index::PatternIndex;
 use pico_core::internal::rules::{
-    AccessMode, Authentication, Invalid, KEYS, Key, Rule, RuleKeys, Rules,
+    AccessMode, Authentication, Invalid, KEYS, Key, Rule, RuleKeys, Rules, clean,
 };
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
@@ -36,6 +36,7 @@ struct Parsed {
     hosts: Hosts,
     /// The users file of each rule that has one, by the rule's index.
     users_files: BTreeMap<usize, UsersPath>,
+    warnings: Vec<String>,
 }
 
 /// A rule's reference to a users file.
@@ -75,6 +76,11 @@ impl EndpointsFile {
         self.parsed.get().with_users(&lock(&self.users))
     }
 
+    /// Returns the warnings about the current rules, each with its location.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        self.parsed.get().warnings.clone()
+    }
+
     /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of
     /// invalid files.
     pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Rules)) -> u64 {
@@ -83,6 +89,7 @@ impl EndpointsFile {
             apply(self.rules());
             if !self.parsed.is_unusable() {
                 log::endpoints_reloaded();
+                self.warnings().iter().for_each(|warning| log::suspicious_setting(warning));
             }
         }
         if let Some(Change::Invalid(why)) = change {
@@ -204,6 +211,7 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
         parsed.users_files.extend(users.map(|it| (parsed.rules.len(), it)));
         parsed.rules.push(rule);
     }
+    parsed.warnings = flaws.warnings(file);
     flaws.into_result(file).map(|()| parsed)
 }
 
@@ -212,7 +220,7 @@ impl RawRule {
         let given = self.0.remove("endpoint").ok_or_else(|| "endpoint is missing".into());
         let parse = |text: &str| {
             let why = |_| format!("expected an endpoint ID with at most one *, not {text:?}");
-            EndpointPattern::parse(text).map_err(why)
+            EndpointPattern::parse(&clean(text)).map_err(why)
         };
         parse_each("endpoint", flaws.take(line, given)?, flaws, parse).pop()
     }
@@ -229,7 +237,7 @@ impl RawRule {
             flaws.add(given.referenced.line(), "hosts: expected at least one value".into());
         }
         parse_each("hosts", given, flaws, |host| match endpoint.as_str().parse::<EndpointId>() {
-            Ok(one) => hosts.add(host, &one).map_err(|why| format!("{host:?}: {why}")),
+            Ok(one) => hosts.add(&clean(host), &one).map_err(|why| format!("{host:?}: {why}")),
             Err(_) => Err("custom domains require a single endpoint, not a pattern with *".into()),
         });
         true
@@ -249,18 +257,20 @@ impl RawRule {
             let line = given.referenced.line();
             match (name.as_str(), Key::find(&name)) {
                 (_, Some(key)) if given.value.is_empty() => {
-                    flaws.add(line, format!("{name}: {}", key.empty()))
+                    flaws.add(line, format!("{name}: {}", key.empty()));
                 }
                 (_, Some(key)) => {
-                    _ = parse_each(&name, given, flaws, |text| key.set(&mut keys, text))
+                    _ = parse_each(&name, given, flaws, |text| key.load(&mut keys, text));
+                    key.warnings(&mut keys).into_iter().for_each(|why| flaws.warn(line, why));
                 }
                 ("access", _) => {
                     keys.access =
-                        parse_each(&name, given, flaws, |it| one_of(it, &AccessMode::ALL)).pop()
+                        parse_each(&name, given, flaws, |it| one_of(it, &AccessMode::ALL)).pop();
                 }
                 (USERS_FILE, _) => {
-                    users = parse_each(&name, given, flaws, |it| Ok(UsersPath::new(file, it, line)))
-                        .pop()
+                    users =
+                        parse_each(&name, given, flaws, |it| Ok(UsersPath::new(file, it, line)))
+                            .pop();
                 }
                 _ => flaws.add(line, unknown(&name, rule_keys())),
             }
@@ -360,6 +370,18 @@ mod tests {
         }
         let why = parse(Path::new("e"), "- endpoint: a\n  access: token", false).unwrap_err();
         assert!(why[0].contains("e:2: access: the proxy port does not require tokens"), "{why:?}");
+    }
+
+    #[test]
+    fn value_that_cannot_match_is_corrected_or_causes_a_warning() {
+        for (rule, warnings) in [
+            ("endpoint: “a”, hosts: “a.com”, paths: '/a, /b', allow: “*@a.com”", 0),
+            ("endpoint: a, paths: [/a, '/users/:id'], methods: ALL", 2),
+            ("endpoint: a, allow: ['group:a,b', 'group:cn=a,ou=b', a@a..com]", 2),
+        ] {
+            let parsed = parse(Path::new("e"), &format!("- {{{rule}}}"), true).unwrap();
+            assert_eq!(parsed.warnings.len(), warnings, "{:?}", parsed.warnings);
+        }
     }
 
     #[test]

@@ -56,6 +56,8 @@ pub use agent::KEYS as AGENT_KEYS;
 pub use cluster::KEYS as CLUSTER_KEYS;
 pub use server::KEYS as SERVER_KEYS;
 pub use tls::CLIENT_TLS_KEYS;
+#[doc(hidden)]
+pub use users::user_line;
 
 use crate::parse::{invite, yaml};
 use std::collections::BTreeSet;

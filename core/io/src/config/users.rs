@@ -6,6 +6,7 @@ use crate::parse::text::decode;
 use crate::sys::reload::{is_special, read};
 use pico_core::endpoints::Users;
 use pico_core::internal::passwords::add_user;
+use pico_core::internal::rules::clean_user;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::mem;
 use std::path::{Path, PathBuf};
@@ -149,19 +150,23 @@ impl Contents {
     }
 }
 
-fn add_line(users: &mut Users, line: &str) -> Result<(), String> {
-    let pair = line.split_once(':').map(|(name, password)| (name.trim(), password.trim()));
-    let trimmed = match pair {
+/// Returns the `NAME:PASSWORD` on a line of a users file, without quotes and surrounding spaces.
+pub fn user_line(line: &str) -> Result<String, &'static str> {
+    match clean_user(line).split_once(':').map(|(name, password)| (name, password.trim())) {
         None | Some(("", _) | (_, "" | "{PLAIN}")) => {
-            return Err("expected a name and a password, as NAME:PASSWORD".into());
+            Err("expected a name and a password, as NAME:PASSWORD")
         }
-        Some((name, password)) => format!("{name}:{password}"),
-    };
+        Some((name, password)) => Ok(format!("{name}:{password}")),
+    }
+}
+
+fn add_line(users: &mut Users, line: &str) -> Result<(), String> {
+    let trimmed = user_line(line)?;
     if trimmed.contains(char::is_control) {
         return Err("the line contains a control character".into());
     }
     add_user(users, &trimmed).map_err(|why| why.to_string())?;
-    // Surrounding spaces are usually a mistake, but can be part of a plain password.
+    // Surrounding spaces and quotes are usually a mistake, but can be part of a plain password.
     if trimmed != line {
         users.add(line);
     }
@@ -202,6 +207,14 @@ mod tests {
                 assert!(!admits(&users, wrong), "{wrong}");
             }
             assert!(matches!(login(&users, "dan:x"), Lookup::Check(it) if &*it.hash.text == hash));
+        }
+    }
+
+    #[test]
+    fn quoted_line_matches_both_without_its_quotes_and_as_written() {
+        let users = parse("“ann:a”\nbob:\"b\"\n\u{200b}cid:c\u{200b}".as_bytes()).users;
+        for right in ["ann:a", "bob:b", "bob:\"b\"", "cid:c"] {
+            assert!(admits(&users, right), "{right}");
         }
     }
 

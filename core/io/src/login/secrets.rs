@@ -14,16 +14,19 @@ pub(crate) struct Secrets {
     pub(super) keys: Keys,
 }
 
-pub(crate) fn load(file: &Path) -> Result<Secrets, String> {
+pub(crate) fn load(file: &Path, client_id: &str) -> Result<Secrets, String> {
     let text = decode(&read(file)?)?;
     let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     // Every line yields a key that is accepted, so a comment would let anyone forge cookies.
     let is_secret = |line: &&str| {
-        line.bytes().all(|byte| byte.is_ascii_graphic()) && !line.starts_with(['#', '{', '"'])
+        line.bytes().all(|byte| byte.is_ascii_graphic())
+            && !line.starts_with(['#', '{', '"', '\''])
+            && !line.to_ascii_lowercase().contains("secret=")
+            && *line != client_id
     };
     let (Some(current), true) = (lines.first(), lines.iter().all(is_secret)) else {
-        return Err("expected the client secret on a line of its own, without comments, JSON, \
-                    quotes or spaces"
+        return Err("expected the client secret on a line of its own, without the client ID, a \
+                    variable name, comments, JSON, quotes or spaces"
             .into());
     };
     if lines.len() > SECRETS_MAX {

@@ -55,7 +55,7 @@ impl<T: Clone + 'static> Reloaded<T> {
     /// Loads a value from one file. Errors start with the file's path.
     pub(crate) fn from_file(
         file: PathBuf,
-        load: fn(&Path) -> Result<T, String>,
+        load: impl Fn(&Path) -> Result<T, String> + Send + Sync + 'static,
     ) -> Result<Self, String> {
         let files = vec![file.clone()];
         let make = move || load(&file).map_err(|why| vec![format!("{}: {why}", file.display())]);

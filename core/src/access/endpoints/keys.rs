@@ -248,6 +248,25 @@ impl Key {
         Ok(())
     }
 
+    /// Like [`Self::set`], for a value that is already deployed. An item that cannot match is kept
+    /// for [`Self::warnings`], so that it does not invalidate the other items and rules.
+    pub fn load(&self, keys: &mut RuleKeys, text: &str) -> Result<(), String> {
+        self.set(keys, text).or_else(|why| match self.field {
+            Field::List(syntax, list) if (syntax.loads)(text) => {
+                list(keys).push(text.into());
+                Ok(())
+            }
+            Field::List(..) | Field::Switch(_) => Err(why),
+        })
+    }
+
+    /// Describes the items of this key that probably do not match what their author meant.
+    pub fn warnings(&self, keys: &mut RuleKeys) -> Vec<String> {
+        let Field::List(syntax, list) = self.field else { return Vec::new() };
+        let all = list(keys).iter().filter_map(|item| syntax.warning(item));
+        all.map(|why| [self.name, &why].join(": ")).collect()
+    }
+
     /// Restores the default.
     pub fn unset(&self, keys: &mut RuleKeys) {
         match self.field {

@@ -5,6 +5,7 @@ pub(crate) mod hashes;
 pub(crate) mod index;
 pub(crate) mod keys;
 pub(crate) mod passwords;
+pub(crate) mod pasted;
 mod paths;
 pub(crate) mod prefix;
 pub(crate) mod preflight;

@@ -1,6 +1,7 @@
 //! Parses the values of access rules, for files, flags and the management API alike.
 
 use super::PathPattern;
+use super::pasted::{QUOTES, clean};
 use crate::access::login::AllowList;
 use alloc::format;
 use alloc::string::String;
@@ -13,29 +14,145 @@ use ipnet::{IpNet, Ipv4Net};
 #[derive(Debug)]
 pub(super) struct Syntax {
     pub(super) placeholder: &'static str,
-    /// Checks an item, and returns the form in which it is stored.
-    check: fn(&str) -> Result<String, String>,
+    /// Returns whether a word after a separator starts a new item, given the item before it.
+    starts_item: fn(&str, &str) -> bool,
+    /// Checks a new item, and returns the form in which it is stored.
+    correct: fn(&str) -> Result<String, String>,
+    /// Returns whether a stored item is valid, although it may match nothing.
+    pub(super) loads: fn(&str) -> bool,
+    /// Returns a warning about an item that can be right, but is probably a mistake.
+    doubt: fn(&str) -> Option<&'static str>,
 }
 
-pub(super) const NETWORKS: Syntax =
-    Syntax { placeholder: "CIDR,...", check: |text| network(text).map(|_| text.into()) };
-pub(super) const METHODS: Syntax =
-    Syntax { placeholder: "METHOD,...", check: |text| Ok(method(text)?.as_str().into()) };
-pub(super) const PATHS: Syntax =
-    Syntax { placeholder: "PATH,...", check: |text| path(text).map(|_| text.into()) };
-pub(super) const ACCOUNTS: Syntax =
-    Syntax { placeholder: "WHO,...", check: |text| AllowList::parse([text]).map(|_| text.into()) };
+pub(super) const NETWORKS: Syntax = Syntax {
+    placeholder: "CIDR,...",
+    // A netmask must be refused together with its address.
+    starts_item: |_, word| !word.starts_with("255."),
+    correct: |text| network(text.trim_end_matches('.')).map(|_| text.trim_end_matches('.').into()),
+    loads: |text| network(text).is_ok(),
+    doubt: |_| None,
+};
+pub(super) const METHODS: Syntax = Syntax {
+    placeholder: "METHOD,...",
+    starts_item: |_, _| true,
+    correct: new_method,
+    loads: |text| method(text).is_ok(),
+    doubt: |text| {
+        let is_known = KNOWN_METHODS.split(' ').any(|known| known.eq_ignore_ascii_case(text));
+        (!is_known).then_some("is not a common HTTP method; check its spelling")
+    },
+};
+pub(super) const PATHS: Syntax = Syntax {
+    placeholder: "PATH,...",
+    starts_item: |_, word| word.starts_with('/'),
+    correct: |text| path(text).and(literal_path(text)).map(|()| text.into()),
+    loads: |text| path(text).is_ok(),
+    doubt: |_| None,
+};
+pub(super) const ACCOUNTS: Syntax = Syntax {
+    placeholder: "WHO,...",
+    starts_item: starts_account,
+    correct: new_account,
+    loads: |text| AllowList::parse([text]).is_ok(),
+    // The commas of an LDAP name separate attributes, as in `cn=a,ou=b`.
+    doubt: |text| {
+        (text.contains([',', ';']) && !text.contains('='))
+            .then_some("is read as one name; for several, repeat the prefix: group:a,group:b")
+    },
+};
 
 impl Syntax {
     /// Returns the items in `text`, in the form in which they are stored.
     pub(super) fn read(&self, text: &str) -> Result<Vec<String>, String> {
-        if self.placeholder != NETWORKS.placeholder {
-            return Ok([(self.check)(text)?].into());
+        let mut items: Vec<String> = Vec::new();
+        for word in clean(text).trim_matches(is_separator).split_inclusive(is_separator) {
+            let start = word.trim_start_matches(QUOTES);
+            match items.last_mut() {
+                Some(item) if word.starts_with(is_separator) => item.push_str(word),
+                Some(item) if !(self.starts_item)(item, start) => item.push_str(word),
+                Some(_) | None => items.push(word.into()),
+            }
         }
-        let list = text.trim_end().strip_suffix(',').unwrap_or(text);
-        list.split(',').map(|item| (self.check)(item.trim())).collect()
+        // An empty text must be an error, because an empty list restricts nothing.
+        items.resize(items.len().max(1), String::new());
+        items.iter().map(|it| (self.correct)(&clean(it.trim_end_matches(is_separator)))).collect()
+    }
+
+    /// Returns why a stored item probably does not match what its author meant.
+    pub(super) fn warning(&self, item: &str) -> Option<String> {
+        self.read(item).err().or_else(|| Some(format!("{item:?} {}", (self.doubt)(item)?)))
     }
 }
+
+fn is_separator(c: char) -> bool {
+    c.is_whitespace() || matches!(c, ',' | ';' | '|')
+}
+
+/// Names can contain separators, as in `group:Sales Team`, `group:cn=a,ou=b` and `user:saml|a@b`.
+fn starts_account(before: &str, word: &str) -> bool {
+    // The search in `before` is bounded, so that splitting takes linear time.
+    let start = before.get(..before.floor_char_boundary(512)).unwrap_or_default();
+    if !is_named(start.trim_start_matches(QUOTES)) {
+        return start.contains('@');
+    }
+    let is_address = word.contains('@') && !word.contains(['=', '<']);
+    is_named(word) || is_address && !start.trim_end().ends_with([':', '|'])
+}
+
+fn is_named(account: &str) -> bool {
+    account.starts_with("group:") || account.starts_with("user:")
+}
+
+/// Corrects `Ann <ann@example.com>`, `mailto:`, `@example.com` and a final period.
+fn new_account(text: &str) -> Result<String, String> {
+    if let Some((kind, name)) = text.split_once(':').filter(|_| is_named(text)) {
+        let entry = format!("{kind}:{}", clean(name));
+        return AllowList::parse([entry.as_str()]).map(|_| entry);
+    }
+    let bare = clean(text.trim_end_matches('.'));
+    let bracketed = bare.strip_suffix('>').and_then(|rest| rest.split_once('<'));
+    let bracketed = bracketed.filter(|(name, _)| !name.contains([',', ';', ':', '@']));
+    let address = bracketed.map_or(&*bare, |(_, address)| address).trim_start_matches("mailto:");
+    let entry = [if address.starts_with('@') { "*" } else { "" }, address].concat();
+    let (name, domain) = entry.split_once('@').unwrap_or(("", &entry));
+    let is_letter = |c: char| c.is_alphanumeric() || matches!(c, '-' | '_');
+    if domain.starts_with("*.") || domain.starts_with('.') {
+        Err(format!("{text:?} cannot match subdomains; list each domain, as in *@eu.example.com"))
+    } else if !domain.split('.').all(|label| !label.is_empty() && label.chars().all(is_letter))
+        || name.starts_with(['\'', '^'])
+        || name.contains(|c| c != '\'' && QUOTES.contains(&c) || "()[]\\".contains(c))
+    {
+        Err(AllowList::expected(text))
+    } else {
+        AllowList::parse([entry.as_str()]).map(|_| entry)
+    }
+}
+
+fn new_method(text: &str) -> Result<String, String> {
+    let name = text.to_ascii_uppercase();
+    if ["*", "ALL", "ANY"].contains(&name.as_str()) {
+        return Err(format!("{text:?} is not a method; to allow all methods, remove the key"));
+    }
+    let is_word = name.len() > 2 && name.bytes().all(|b| b.is_ascii_alphabetic() || b == b'-');
+    is_word.then_some(name).ok_or_else(|| format!("expected a method such as GET, not {text:?}"))
+}
+
+/// Refuses a path that is written as a regular expression, a template, a URL or a list.
+pub fn literal_path(text: &str) -> Result<(), String> {
+    let is_syntax = |c| "^|,{}[]<>\\".contains(c) || c != '\'' && QUOTES.contains(&c);
+    let has_syntax = text.contains(is_syntax) || text.ends_with(['$', '\'']);
+    if has_syntax || ["/:", "//", "/.+"].iter().any(|part| text.contains(part)) {
+        return Err(format!(
+            "expected a literal path such as /users/*, not {text:?}; regular expressions and \
+             parameters are not supported, and a literal character can be percent-encoded"
+        ));
+    }
+    Ok(())
+}
+
+/// The methods of RFC 9110, RFC 4918 and RFC 4791, and others that are in common use.
+const KNOWN_METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS CONNECT TRACE QUERY PURGE \
+    PROPFIND PROPPATCH MKCOL COPY MOVE LOCK UNLOCK REPORT SEARCH ACL MKCALENDAR";
 
 /// Parses a boolean: `true`, `yes`, `on` or `1`, and their opposites, in any case.
 pub fn switch(text: &str) -> Result<bool, String> {
@@ -85,4 +202,75 @@ pub fn network(text: &str) -> Result<IpNet, String> {
         (IpAddr::V4(_) | IpAddr::V6(_), _) => None,
     };
     Ok(mapped.map_or(found, IpNet::V4))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn lists_are_split_and_corrected() {
+        let cases: &[(&Syntax, &str, &[&str])] = &[
+            (&ACCOUNTS, "group:a,group:b", &["group:a", "group:b"]),
+            (&ACCOUNTS, "a@x.com, b@x.com;c@x.com,", &["a@x.com", "b@x.com", "c@x.com"]),
+            (
+                &ACCOUNTS,
+                "group:Sales Team *@x.com user:1",
+                &["group:Sales Team", "*@x.com", "user:1"],
+            ),
+            (
+                &ACCOUNTS,
+                "group:cn=a, mail=a@x.com,group:b",
+                &["group:cn=a, mail=a@x.com", "group:b"],
+            ),
+            (&ACCOUNTS, "group: eng@x.com", &["group:eng@x.com"]),
+            (&ACCOUNTS, "user:samlp|corp|a@x.com", &["user:samlp|corp|a@x.com"]),
+            (&ACCOUNTS, "group:“Sales\u{a0}Team”", &["group:Sales Team"]),
+            (&ACCOUNTS, "“*@x.com”, ‘group:a’", &["*@x.com", "group:a"]),
+            (&ACCOUNTS, "\"a@x.com, o'b@x.com\"", &["a@x.com", "o'b@x.com"]),
+            (&ACCOUNTS, "\u{200b}@x.com.", &["*@x.com"]),
+            (&ACCOUNTS, "Ann Lee <a@x.com>; mailto:b@x.com", &["a@x.com", "b@x.com"]),
+            (&PATHS, "/a /b, /c/*;/d", &["/a", "/b", "/c/*", "/d"]),
+            (&PATHS, "“/my files/*”", &["/my files/*"]),
+            (&PATHS, "/$metadata,/a:b;v=1,/%7Bid%7D", &["/$metadata", "/a:b;v=1", "/%7Bid%7D"]),
+            (&METHODS, "get|Post, 'PUT'", &["GET", "POST", "PUT"]),
+            (&NETWORKS, "“10.0.0.0/8” ::1; 192.0.2.1.", &["10.0.0.0/8", "::1", "192.0.2.1"]),
+        ];
+        for (syntax, text, items) in cases {
+            assert_eq!(syntax.read(text).unwrap(), *items, "{text}");
+            for item in *items {
+                // `pico rule set` reads a value, and the node reads the result again.
+                assert_eq!(syntax.read(item).unwrap(), [*item]);
+                assert!((syntax.loads)(item) && syntax.warning(item).is_none(), "{item}");
+            }
+        }
+    }
+
+    #[test]
+    fn values_that_cannot_match_are_refused() {
+        let cases: &[(&Syntax, &[&str])] = &[
+            (&ACCOUNTS, &["x.com", "*.x.com", "*@*.x.com", "*@.x.com", "a@x..com", "*@x.com/"]),
+            (&ACCOUNTS, &["“a@x.com", "a@x.com,b", "x.com, Bob <b@x.com>", "^a@x\\.com$", "@"]),
+            (&PATHS, &["^/api", "/api$", "/api/.*", "/api/.+", "/(a|b)", "/a/*/b", "/api/**"]),
+            (
+                &PATHS,
+                &["/u/{id}", "/u/:id", "/u/<id>", "/u/[id]", "https://x.com/a", "/a?b", "/a,b"],
+            ),
+            (&METHODS, &["*", "all", "ANY", "GET/POST", "[GET]", "GET."]),
+            (&NETWORKS, &["10.0.0.0 255.0.0.0", "10.0.0.1 - 10.0.0.9", "10.0.*.*"]),
+        ];
+        for (syntax, texts) in cases {
+            for text in texts.iter().chain(&["", " , ", "“”", "\u{200b}"]) {
+                assert!(syntax.read(text).is_err(), "{text}: {:?}", syntax.read(text));
+            }
+        }
+    }
+
+    #[test]
+    fn ambiguous_values_are_kept_with_a_warning() {
+        for (syntax, text) in [(ACCOUNTS, "group:a,b"), (ACCOUNTS, "user:1;2"), (METHODS, "PSOT")] {
+            assert_eq!(syntax.read(text).unwrap(), [text]);
+            assert!(syntax.warning(text).is_some(), "{text}");
+        }
+    }
 }

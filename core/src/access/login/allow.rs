@@ -43,12 +43,7 @@ impl AllowList {
                 (&mut self.domains, domain.to_ascii_lowercase())
             }
             (None, Some(_)) if is_literal(entry) => (&mut self.emails, entry.to_ascii_lowercase()),
-            _ => {
-                return Err(format!(
-                    "expected an address such as ann@example.com, a domain such as *@example.com, \
-                     group:NAME or user:ID, not {entry:?}"
-                ));
-            }
+            _ => return Err(Self::expected(entry)),
         };
         set.insert(value);
         Ok(())
@@ -75,6 +70,14 @@ impl AllowList {
         [("", emails), ("*@", domains), ("group:", groups), ("user:", subjects)]
             .into_iter()
             .flat_map(|(prefix, set)| set.iter().map(move |value| format!("{prefix}{value}")))
+    }
+
+    /// Returns the error for an entry of an unknown form.
+    pub(crate) fn expected(entry: &str) -> String {
+        format!(
+            "expected an address such as ann@example.com, a domain such as *@example.com, \
+             group:NAME or user:ID, not {entry:?}"
+        )
     }
 
     fn has_domain(&self, domain: &str) -> bool {

@@ -3,7 +3,8 @@
 use super::transaction::{common, fields};
 use super::{Body, Error, Output, Transaction};
 use crate::access::auth::EndpointPattern;
-use crate::access::endpoints::keys::{AccessMode, KEYS, RuleKeys};
+use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
+use crate::access::endpoints::pasted::{clean, clean_user};
 use crate::access::endpoints::users::stored_password;
 use crate::cluster::management::{Entry, owned_rules, owner};
 use crate::cluster::records::{Kind, NEVER, Record};
@@ -106,7 +107,9 @@ fn parse(mut body: Body, current: Option<&RuleKeys>) -> Result<RuleKeys, Error> 
         rule.users = users(given, current).map_err(|why| Error::invalid("users", why))?;
         rule.access.get_or_insert(AccessMode::Basic);
     }
+    let stored = fields(&current);
     for key in KEYS {
+        let stored = stored.get(key.name).and_then(Value::as_array);
         let items = match key.placeholder() {
             Some(_) => body.list_or(key.name, key.empty())?,
             None => Vec::from_iter(
@@ -114,7 +117,10 @@ fn parse(mut body: Body, current: Option<&RuleKeys>) -> Result<RuleKeys, Error> 
             ),
         };
         for item in items {
-            key.set(&mut rule, &item).map_err(|why| Error::invalid(key.name, why))?;
+            // A client that changes one key sends the others back.
+            let is_stored = stored.is_some_and(|all| all.iter().any(|it| *it == item));
+            let read = if is_stored { Key::load } else { Key::set };
+            read(key, &mut rule, &item).map_err(|why| Error::invalid(key.name, why))?;
         }
     }
     body.finish(&["overridden"]).map(|()| rule)
@@ -125,12 +131,16 @@ fn users(
     given: GivenUsers,
     current: Option<&RuleKeys>,
 ) -> Result<BTreeMap<String, String>, String> {
-    let lines = match given {
+    let lines: Vec<_> = match given {
         GivenUsers::Map(all) if all.keys().any(|name| name.contains(':')) => {
             return Err("a name cannot contain a colon".into());
         }
-        GivenUsers::Map(all) => all.iter().map(|(name, it)| format!("{name}:{it}")).collect(),
-        GivenUsers::List(all) => all,
+        GivenUsers::Map(all) => {
+            all.iter().map(|(name, it)| format!("{}:{it}", clean(name))).collect()
+        }
+        GivenUsers::List(all) => {
+            all.into_iter().map(|it| if it.contains(':') { clean_user(&it) } else { it }).collect()
+        }
     };
     let mut users = BTreeMap::new();
     for line in &lines {
@@ -163,11 +173,12 @@ fn view(
     entry: Entry<RuleKeys>,
 ) -> Result<Map<String, Value>, Error> {
     let mut common = common(&entry);
-    let rule = entry.object.ok_or_else(|| missing(key))?;
+    let mut rule = entry.object.ok_or_else(|| missing(key))?;
     let overridden = tx.node.snapshot.rules.in_file(key).is_some();
     common.warnings.extend(overridden.then(|| OVERRIDDEN.into()));
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
     common.warnings.extend(lacks_provider.then(|| NO_PROVIDER.into()));
+    common.warnings.extend(KEYS.iter().flat_map(|key| key.warnings(&mut rule)));
     common.warnings.extend(rule.conflict.then(|| CONFLICT.into()));
     let mut all =
         fields(&json!({ "endpoint": key, "overridden": overridden, "passthrough": false }));

@@ -8,6 +8,7 @@ use std::fs;
 pico_sim::once!(
     tenant_commands_change_only_the_named_settings,
     rule_set_keeps_the_restrictions_that_it_does_not_name,
+    command_that_changes_nothing_says_so,
     invite_has_a_credential_only_if_the_node_can_store_one,
     an_invited_user_manages_only_their_own_objects,
     lists_and_backups_span_several_pages,
@@ -51,6 +52,35 @@ fn tenant_commands_change_only_the_named_settings(on: &'static Runtime) {
     assert_eq!(host.json("status audit --limit 1")["changes"][0]["action"], "delete");
 }
 
+fn command_that_changes_nothing_says_so(on: &'static Runtime) {
+    let (host, _server) = serve(on, "unchanged-host", "");
+    host.run("rule set acme-api --unset paths").refused("no rule");
+    let says_so = |command: &str| {
+        let run = host.run(command);
+        assert_eq!(run.code, Some(0), "{run:?}");
+        run.err.contains("nothing changed")
+    };
+    let twice = |command: &str| assert!(!says_so(command) && says_so(command), "{command}");
+    twice("tenant create acme");
+    let credential = host.json("credential create acme");
+    let id = credential["id"].as_str().unwrap();
+    for command in [
+        "tenant set acme --tunnels 4",
+        "tenant suspend acme",
+        "tenant resume acme",
+        &format!("credential set acme {id} --description ci"),
+        &format!("credential delete acme {id}"),
+        "rule set acme-api --allow group:cn=a,ou=b,group:c --paths /a",
+        "rule set acme-api --unset paths",
+        "rule delete acme-api",
+        "domain add shop.test acme-api",
+        "domain remove shop.test",
+        "tenant delete acme",
+    ] {
+        twice(command);
+    }
+}
+
 fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
     let (host, server) = serve(on, "rule-host", "");
     host.run("rule set acme-* --methods GET").ok();
@@ -65,6 +95,8 @@ fn rule_set_keeps_the_restrictions_that_it_does_not_name(on: &'static Runtime) {
         ("--networks=", "--networks"),
         ("--access public", "--unset users"),
         ("--allow ann@x.org", "--unset users"),
+        ("--unset access", "--unset users"),
+        ("--paths /users/{id}", "--paths"),
         ("--users-file empty", "NAME:PASSWORD"),
         ("--remove-user ann --remove-user bob", "--unset users"),
     ] {

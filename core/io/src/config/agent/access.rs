@@ -7,7 +7,7 @@ use crate::config::users::read_users_file;
 use crate::config::value::{flag, long_duration};
 use pico_core::endpoints::Users;
 use pico_core::internal::passwords::add_user;
-use pico_core::internal::rules::{Authentication, Key, RuleKeys};
+use pico_core::internal::rules::{Authentication, KEYS, Key, RuleKeys, clean_user};
 use pico_core::routing::EndpointId;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -52,7 +52,10 @@ impl Agent {
             (true, true, _) => "private: conflicts with access.allow (--allow)",
             (true, false, true) => "private: conflicts with a password (users-file, --basic-auth)",
             (false, true, true) => "allow: conflicts with a password (users-file, --basic-auth)",
-            _ => {
+            guards => {
+                if guards == (false, false, false) && access.has("public-paths") {
+                    self.warnings.push(format!("{endpoint}: access.{NEEDS_GUARD}"));
+                }
                 let link = access.private.then(|| access.link_lifetime.unwrap_or(LINK_LIFETIME));
                 return self.guard(access, endpoint, link);
             }
@@ -73,7 +76,10 @@ impl Agent {
         }
         let users = access.users_file.as_ref().and_then(|file| self.users.get(file));
         let users = users.or(access.users.as_ref()).cloned();
-        let rule = access.keys.clone().validate(endpoint.into(), users.is_some(), false);
+        let mut keys = access.keys.clone();
+        let warnings = KEYS.iter().flat_map(|key| key.warnings(&mut keys));
+        self.warnings.extend(warnings.map(|why| format!("{endpoint}: access.{why}")));
+        let rule = keys.validate(endpoint.into(), users.is_some(), false);
         let mut rule = rule.map_err(|why| why.to_string())?;
         if !access.has("allow") {
             rule.authentication = users.map_or(Authentication::Public, Authentication::Basic);
@@ -90,13 +96,18 @@ impl Agent {
         if self.access.users_file.is_some() {
             return Err("conflicts with service.access.users-file; set only one of them".into());
         }
-        let pair = credentials.split_once(':').filter(|_| !credentials.contains(char::is_control));
-        let (name, password) = pair
-            .filter(|(name, password)| !name.is_empty() && !password.is_empty())
-            .ok_or("expected a user name and a password, as USER:PASSWORD")?;
-        // The prefix keeps a password that starts with `$` from being read as a hash.
-        let line = format!("{name}:{{PLAIN}}{password}");
-        add_user(self.access.users.get_or_insert_default(), &line).map_err(|why| why.to_string())
+        // Quotes are usually a mistake, but can be part of a password.
+        for text in BTreeSet::from([credentials, &clean_user(credentials)]) {
+            let pair = text.split_once(':').filter(|_| !text.contains(char::is_control));
+            let (name, password) = pair
+                .filter(|(name, password)| !name.is_empty() && !password.is_empty())
+                .ok_or("expected a user name and a password, as USER:PASSWORD")?;
+            // The prefix keeps a password that starts with `$` from being read as a hash.
+            let line = format!("{name}:{{PLAIN}}{password}");
+            add_user(self.access.users.get_or_insert_default(), &line)
+                .map_err(|why| why.to_string())?;
+        }
+        Ok(())
     }
 }
 
@@ -105,9 +116,9 @@ impl ServiceAccess {
     pub(super) fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
         match (key, Key::find(key)) {
             (_, Some(key)) if text.is_empty() && key.placeholder().is_some() => {
-                key.unset(&mut self.keys)
+                key.unset(&mut self.keys);
             }
-            (_, Some(key)) => key.set(&mut self.keys, text)?,
+            (_, Some(key)) => key.load(&mut self.keys, text)?,
             ("private", None) => self.private = flag(text)?,
             ("link-lifetime", None) => self.link_lifetime = Some(long_duration(text)?),
             (_, None) => file(&mut self.users_file, text)?,
@@ -155,5 +166,7 @@ impl ServiceAccess {
 }
 
 const LINK_LIFETIME: Duration = Duration::from_hours(24);
+const NEEDS_GUARD: &str = "public-paths has no effect without --allow, --private or a password; \
+    for a rule on the server, use pico rule set --public-paths";
 const NEEDS_PRIVATE: &str =
     "link-lifetime: applies only to a private link; also set access.private (--private)";

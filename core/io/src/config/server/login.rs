@@ -9,6 +9,7 @@ use crate::parse::suggest::keyword;
 use crate::sys::reload::Reloaded;
 use crate::transport::tls::{ClientTls, ReloadedConfig};
 use pico_core::internal::login;
+use pico_core::internal::rules::clean;
 use pico_core::routing::PublicUrl;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -166,8 +167,10 @@ impl Unchecked {
         };
         let protocol = self.protocol.unwrap_or_else(|| Protocol::of(issuer));
         let issuer = parse_issuer(issuer, protocol).map_err(|why| format!("login.issuer: {why}"));
-        let secret_file = Reloaded::from_file(secret_file.clone(), secrets::load)
-            .map_err(|why| format!("login.client-secret-file: {why}"));
+        let id = client_id.clone();
+        let secret_file =
+            Reloaded::from_file(secret_file.clone(), move |it| secrets::load(it, &id))
+                .map_err(|why| format!("login.client-secret-file: {why}"));
         let tls = ClientTls { root_cas: self.root_cas.clone(), ..ClientTls::default() };
         if tls.root_cas.is_some() {
             errors.take_all("login.tls.", ReloadedConfig::open(&tls));
@@ -238,8 +241,9 @@ fn scopes(text: &str) -> Result<Vec<String>, String> {
 }
 
 fn word(text: &str) -> Result<String, String> {
+    let text = clean(text);
     let is_word = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_graphic());
-    is_word.then(|| text.into()).ok_or_else(|| "expected ASCII text without spaces".into())
+    is_word.then_some(text).ok_or_else(|| "expected ASCII text without spaces".into())
 }
 
 const ENTRA_ID: &str = "https://login.microsoftonline.com/";

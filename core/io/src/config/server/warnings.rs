@@ -11,6 +11,7 @@ impl Server {
     pub(crate) fn warnings(&self) -> Vec<Warning> {
         let mut all: Vec<_> = self.doubtful.iter().cloned().map(Warning::Setting).collect();
         all.extend(self.auth_ports.iter().flat_map(|port| port.warnings()).map(Warning::Setting));
+        all.extend(self.endpoints.iter().flat_map(|file| file.warnings()).map(Warning::Setting));
         let ports = self.auth_ports.iter().filter(|_| self.node.public_url.is_some());
         all.extend(ports.flat_map(|port| port.subdomain_warnings()).map(Warning::Setting));
         all.extend(self.unauthenticated_agents().map(Warning::Setting));

@@ -1,7 +1,7 @@
 //! `pico credential`.
 
 use super::output::{self, Row, details, time};
-use super::requests::{call, get, parse, warn};
+use super::requests::{call, get, parse, update, warn};
 use super::{action, group, operand, row_limit, text};
 use crate::cli::admin::Session;
 use crate::cli::token::{lifetime, pattern};
@@ -57,7 +57,7 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "delete" => output::delete(session, &target, &format!("the credential {id}"), matches),
         "set" => {
             let patch = json!({ "description": text(matches, "description") });
-            output::show::<Credential>(matches, &call(session, Method::PATCH, &target, &patch)?)
+            output::show::<Credential>(matches, &update(session, Method::PATCH, &target, &patch)?)
         }
         _ => output::show::<Credential>(matches, &get(session, &target)?),
     }

@@ -1,7 +1,7 @@
 //! `pico domain`.
 
 use super::output::{self, Row, details};
-use super::requests::{call, get, parse};
+use super::requests::{get, parse, update};
 use super::{action, group, operand, row_limit, tenant_filter, text};
 use crate::cli::admin::Session;
 use crate::cli::table::Table;
@@ -33,9 +33,12 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
         "remove" => {
             return output::delete(session, &target, &format!("the domain {host}"), matches);
         }
-        "add" => {
-            call(session, Method::PUT, &target, &json!({ "endpoint": text(matches, "endpoint") }))?
-        }
+        "add" => update(
+            session,
+            Method::PUT,
+            &target,
+            &json!({ "endpoint": text(matches, "endpoint") }),
+        )?,
         _ => get(session, &target)?,
     };
     let domain: Domain = parse(&response)?;

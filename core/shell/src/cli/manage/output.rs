@@ -1,6 +1,6 @@
 //! Prints the responses of the management API, as text or as JSON.
 
-use super::requests::{self, call, parse, warn, warnings};
+use super::requests::{self, call, find, parse, warn, warnings};
 use crate::cli::admin::Session;
 use crate::cli::table::{Table, entries, width};
 use clap::ArgMatches;
@@ -60,7 +60,11 @@ pub(super) fn delete(
     what: &str,
     matches: &ArgMatches,
 ) -> Result<(), Failure> {
+    let existed = find(session, target)?.is_some();
     let response = call(session, Method::DELETE, target, &Value::Null)?;
+    if !existed {
+        warn(&format!("nothing changed, because {what} was already deleted"));
+    }
     print(matches, &response, &format!("Deleted {}.", log::escape(what)))
 }
 

@@ -32,6 +32,23 @@ pub(super) fn find(session: &mut Session, target: &str) -> io::Result<Option<Val
     }
 }
 
+/// Sends a PUT or PATCH, and warns if the object already had the requested values.
+pub(super) fn update(
+    session: &mut Session,
+    method: Method,
+    target: &str,
+    body: &Value,
+) -> io::Result<Value> {
+    let before = find(session, target)?;
+    call(session, method, target, body).inspect(|after| warn_if_unchanged(before.as_ref(), after))
+}
+
+pub(super) fn warn_if_unchanged(before: Option<&Value>, after: &Value) {
+    if before.is_some_and(|before| before["etag"] == after["etag"]) {
+        warn("nothing changed, because these settings were already in effect");
+    }
+}
+
 /// Replaces the version `etag` of an object. Without a tag, the object must not exist.
 pub(super) fn replace(
     session: &mut Session,

@@ -1,7 +1,7 @@
 //! `pico rule`.
 
 use super::output::{self, Row};
-use super::requests::{find, get, parse, replace, warn};
+use super::requests::{find, get, parse, replace, warn, warn_if_unchanged};
 use super::{action, group, operand, row_limit, tenant_filter, text, texts};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
@@ -9,8 +9,8 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
 use console::Term;
 use pico_core::internal::management::owner;
-use pico_core::internal::rules::{AccessMode, KEYS, RuleKeys};
-use pico_io::config::Refusal;
+use pico_core::internal::rules::{AccessMode, KEYS, RuleKeys, clean, clean_user};
+use pico_io::config::{Refusal, user_line};
 use pico_io::folder::target::encode;
 use pico_io::parse::secret;
 use pico_io::run::Failure;
@@ -46,9 +46,7 @@ fn settings() -> impl Iterator<Item = Arg> {
         option.value_parser(NonEmptyStringValueParser::new())
     };
     let keys = KEYS.iter().map(move |key| match key.placeholder() {
-        Some(value) => repeated(key.name, value, key.help)
-            .value_delimiter(',')
-            .aliases(key.name.strip_suffix('s')),
+        Some(value) => repeated(key.name, value, key.help).aliases(key.name.strip_suffix('s')),
         None => flag(key.name, key.help),
     });
     keys.chain([
@@ -70,7 +68,7 @@ fn key_names() -> impl Iterator<Item = &'static str> {
 }
 
 pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
-    let name = text(matches, "endpoint").unwrap_or_default();
+    let name = &clean(text(matches, "endpoint").unwrap_or_default());
     match verb {
         "set" => set(name, matches, session),
         "list" => output::list::<Rule>(session, "/rules", &["tenant"], matches),
@@ -92,8 +90,14 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     let Rule(mut rule) = current.as_ref().map(parse).transpose()?.unwrap_or_default();
     let had_users = rule.contains_key("users") || rule.contains_key("allow");
     edit(&mut rule, matches)?;
+    if rule.is_empty() {
+        let why = format!("nothing changed, because {name} has no rule; see pico rule list");
+        return Err(Refusal(why).into());
+    }
     let body = Value::Object(rule);
-    output::show::<Rule>(matches, &replace(session, &path(name), body["etag"].as_str(), &body)?)?;
+    let saved = replace(session, &path(name), body["etag"].as_str(), &body)?;
+    output::show::<Rule>(matches, &saved)?;
+    warn_if_unchanged(current.as_ref(), &saved);
     if had_users && body["access"].is_null() {
         warn(&format!(
             "{name} no longer requires a password or a login, and is public unless the server \
@@ -139,6 +143,10 @@ fn edit(rule: &mut Map<String, Value>, matches: &ArgMatches) -> Result<(), Failu
     rule.extend(access.map(|mode| ("access".into(), mode.into())));
     rule.extend(has_users.then(|| ("users".into(), users.into())));
     let why = match (access == Some("basic"), has_users) {
+        _ if unset.contains(&"access") && (has_users || has_allow) => {
+            "--unset access: the rule would still require its password or login; to remove that, \
+             pass --unset users or --unset allow"
+        }
         (true, false) => {
             "the rule would have no user; pass --user, or --unset users for no password"
         }
@@ -161,7 +169,7 @@ fn edit_users(users: &mut Vec<String>, matches: &ArgMatches) -> Result<(), Failu
         let why = "--remove-user: the rule has no such user; see pico rule show";
         users.remove(position.ok_or_else(|| Refusal(why.into()))?);
     }
-    for user in texts(matches, "user") {
+    for user in &texts(matches, "user").into_iter().map(clean_user).collect::<Vec<_>>() {
         users.retain(|line| user_name(line) != user_name(user));
         let password = (!user.contains(':')).then(|| ask_password(user)).transpose()?;
         users.push(password.map_or_else(|| user.into(), |it| format!("{user}:{it}")));
@@ -177,10 +185,7 @@ fn read_users(file: &str) -> Result<Vec<String>, String> {
     let text =
         secret::read("--users-file", if file == "-" { "/dev/stdin" } else { file }.as_ref())?;
     let lines = text.lines().map(str::trim).filter(|it| !it.is_empty() && !it.starts_with('#'));
-    let pairs = lines.map(|line| line.split_once(':'));
-    let users: Option<Vec<_>> = pairs
-        .map(|it| it.map(|(name, password)| [name.trim(), password.trim()].join(":")))
-        .collect();
+    let users: Option<Vec<_>> = lines.map(|line| user_line(line).ok()).collect();
     let expected = "--users-file: expected one or more lines, each with NAME:PASSWORD";
     users.filter(|all| !all.is_empty()).ok_or_else(|| expected.into())
 }

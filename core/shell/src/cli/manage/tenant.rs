@@ -1,7 +1,7 @@
 //! `pico tenant`.
 
 use super::output::{self, Row, time};
-use super::requests::{call, ensure_tenant, get};
+use super::requests::{ensure_tenant, find, get, update, warn_if_unchanged};
 use super::{action, group, operand, row_limit, text, texts};
 use crate::cli::admin::Session;
 use crate::cli::{flag, option};
@@ -63,7 +63,9 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             return output::delete(session, &target, &format!("the tenant {name}"), matches);
         }
         "create" => {
+            let before = find(session, &target)?;
             let (tenant, is_new) = ensure_tenant(session, name, &changes(matches, &[]))?;
+            warn_if_unchanged(before.as_ref(), &tenant);
             if !is_new {
                 log::write_stderr(&format!("{name} already exists, and keeps its other settings"));
             }
@@ -74,10 +76,10 @@ pub(super) fn run(verb: &str, matches: &ArgMatches, session: &mut Session) -> Re
             if changes == json!({}) {
                 return Err(Refusal("nothing to change; see pico tenant set --help".into()).into());
             }
-            call(session, Method::PATCH, &target, &changes)?
+            update(session, Method::PATCH, &target, &changes)?
         }
         "suspend" | "resume" => {
-            call(session, Method::PATCH, &target, &json!({ "suspended": verb == "suspend" }))?
+            update(session, Method::PATCH, &target, &json!({ "suspended": verb == "suspend" }))?
         }
         _ => get(session, &target)?,
     };

@@ -142,7 +142,7 @@ pub(super) fn issue_token(key: &Key, mut claims: Value, lifetime: Duration) -> i
 /// Parses an endpoint pattern.
 pub(super) fn pattern(text: &str) -> Result<EndpointPattern, &'static str> {
     let expected = "expected letters, digits, '-', '.', '_' or '~', and at most one '*'";
-    EndpointPattern::parse(text).map_err(|_| expected)
+    EndpointPattern::parse(&pico_core::internal::rules::clean(text)).map_err(|_| expected)
 }
 
 /// Parses the lifetime of a token.

@@ -9,6 +9,7 @@ use crate::parse::suggest::unknown;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::HostHeader;
 use pico_core::internal::agent::PathPrefix;
+use pico_core::internal::rules::{clean, literal_path};
 
 /// The settings of a route, before they are checked against each other.
 #[derive(Clone, Default, Debug)]
@@ -29,6 +30,7 @@ impl Draft {
     /// Applies `PATH=SERVICE`, followed by options after commas. An option is `KEY=VALUE`, or `KEY`
     /// for `KEY=true`.
     pub(super) fn set_all(&mut self, text: &str) -> Result<(), String> {
+        let text = clean(text);
         let mut parts = text.split(',').map(str::trim);
         let route = parts.next().and_then(|first| first.split_once('='));
         // The error does not repeat the text, which could be a URL with a password.
@@ -54,7 +56,7 @@ impl Draft {
     /// Applies one key.
     pub(super) fn set(&mut self, key: &str, text: &str) -> Result<(), String> {
         match key {
-            "path" => self.prefix = Some(prefix(text)?),
+            "path" => self.prefix = Some(prefix(&clean(text))?),
             "addr" => self.addr = Some(text.into()),
             "strip-prefix" | "strip" => self.strip_prefix = Some(flag(text)?),
             "spa" => self.spa = flag(text)?,
@@ -107,11 +109,10 @@ fn prefix(text: &str) -> Result<PathPrefix, String> {
     if bare.is_empty() {
         return Err("expected a path such as /api; the main service already handles /".into());
     }
-    // These are an address in place of the path, and a parameter as in `/users/:id`.
-    let is_address = !text.starts_with('/') && bare.contains(':');
-    if is_address || bare.split('/').any(|segment| segment.starts_with(':')) {
+    if !text.starts_with('/') && bare.contains(':') {
         return Err("expected a fixed path such as /api, without a host or parameters".into());
     }
+    literal_path(&format!("/{bare}"))?;
     PathPrefix::parse(&format!("/{bare}")).ok_or_else(|| {
         format!(
             "expected a path of whole segments and at most 256 bytes, such as /api or /api/v1, \
