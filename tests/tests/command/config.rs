@@ -433,8 +433,8 @@ fn errors_in_all_rules_files_are_reported_together(on: &'static Runtime) {
         format!("{tokens}:6: issuer is missing"),
         format!("{endpoints}:2: unknown key acess; did you mean access?"),
         format!(
-            "{endpoints}:4: expected one of token, public, basic, login, not publik; did you \
-             mean public?"
+            "{endpoints}:4: access: expected one of token, public, basic, login, not publik; did \
+             you mean public?"
         ),
     ] {
         assert!(said.contains(&told), "{told}\n{said}");

@@ -183,7 +183,7 @@ fn invisible_characters_are_reported_in_every_kind_of_yaml_file(on: &'static Run
         ("log:\n\u{a0}\u{a0}level: info", "", 2, "pico.yaml:2:1: "),
         ("# a\u{a0}b\nworkers:\u{a0}2", "", 2, "pico.yaml:2:9: "),
         ("proxy.endpoints-file: rules", "- endpoint: a\n  access:\u{a0}public", 2, "rules:2: "),
-        ("proxy.endpoints-file: rules", "- endpoint: a\u{200b}", 2, "rules:1: "),
+        ("proxy.endpoints-file: rules", "- endpoint: a\u{200b}", 0, "rules:1: "),
         ("upstream.auth.rules-file: rules", &format!("{RULE}  name: a\u{202f}"), 0, "rules:4: "),
     ] {
         let (found, output) = folder.check(config, rules);

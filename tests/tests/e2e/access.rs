@@ -60,7 +60,7 @@ fn url_and_method_override_headers_are_stripped(on: &Runtime) {
 fn login_rule_needs_an_allow_list_and_can_have_public_paths(on: &Runtime) {
     let folder = Folder::new();
     let invalid = "- {endpoint: a, access: login}\n- {endpoint: b, access: login, allow: []}\n\
-                   - {endpoint: c, allow: a@x.org}\n- {endpoint: d, access: login, allow: x.org}\n";
+                   - {endpoint: c, access: public, allow: a@x.org}\n- {endpoint: d, allow: x.org}\n";
     let arguments = ["server", "--proxy.endpoints-file", &folder.write("invalid", invalid)];
     let output = on.command().args(arguments).output().expect("the command starts");
     let errors = String::from_utf8_lossy(&output.stderr);

@@ -20,9 +20,11 @@ pub fn clean_user(line: &str) -> String {
 
 /// Removes one pair of quotes, unless the text is several quoted parts such as `"a", "b"`.
 fn unquote(text: &str) -> &str {
-    let inner = text.trim().strip_prefix(QUOTES).and_then(|rest| rest.strip_suffix(QUOTES));
-    let is_one = |inner: &&str| !inner.chars().any(|c| text.trim().starts_with(c));
-    inner.filter(|inner| !inner.is_empty()).filter(is_one).unwrap_or(text)
+    let mut inner = text.trim().chars();
+    let (Some(first), Some(last)) = (inner.next(), inner.next_back()) else { return text };
+    let is_pair = ["\"“”„«»", "'`‘’‚"].iter().any(|all| all.contains(first) && all.contains(last));
+    let inner = inner.as_str();
+    if is_pair && !inner.is_empty() && !inner.contains([first, last]) { inner } else { text }
 }
 
 /// Returns whether `c` is a soft hyphen, a zero-width space or a mark of the writing direction.
