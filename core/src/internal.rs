@@ -170,7 +170,7 @@ pub mod server {
     pub use crate::server::assembly::{Assembly, Stored};
     pub use crate::server::directory_entry::DirectoryEntry;
     pub use crate::server::message::{
-        Message, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker,
+        Enforced, Message, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker,
     };
     pub use crate::server::node::Node;
     pub use crate::server::options::Options;

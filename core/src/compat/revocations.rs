@@ -5,7 +5,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::machine::Machine as _;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Input};
-use crate::server::message::{Message, ToNode, ToVerifier, ToWorker};
+use crate::server::message::{Enforced, Message, ToNode, ToVerifier, ToWorker};
 use crate::server::node::Node;
 use alloc::collections::VecDeque;
 use alloc::sync::Arc;
@@ -47,7 +47,8 @@ impl WholeList {
             }
         }
         for worker in workers {
-            let enforced = Message::Node(ToNode::Enforced(worker, update.serial));
+            let enforced =
+                Message::Node(ToNode::Enforced(worker, Enforced::Revocations(update.serial)));
             // The node's clock never goes back, so it keeps its current time.
             node.handle(Instant::ZERO, Input::Letter(enforced));
         }

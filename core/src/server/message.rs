@@ -158,10 +158,8 @@ pub enum ToNode {
     Certificates(CertificateUpdate),
     /// The response to the [`ToDriver::LookUpDomain`] with this ID.
     DomainLookedUp(u64, Box<Answer>),
-    /// This worker enforces all revocation updates up to this serial number.
-    Enforced(WorkerId, u64),
-    /// This worker enforces the registry with this serial number.
-    RegistryEnforced(WorkerId, u64),
+    /// This worker enforces a change of access.
+    Enforced(WorkerId, Enforced),
     /// The credential with this key was presented.
     CredentialUsed(String),
     /// The response to [`ToWorker::SurveyCredentials`]: the credentials of a worker's tunnels.
@@ -202,6 +200,15 @@ pub enum ToNode {
     Idle(WorkerId),
     /// The number of calls that a worker interrupted when it closed its connections for shutdown.
     Closed(u64),
+}
+
+/// What a worker enforces, by serial number.
+#[derive(Clone, Copy, Debug)]
+pub enum Enforced {
+    /// The registry with this number.
+    Objects(u64),
+    /// All revocation updates up to this number.
+    Revocations(u64),
 }
 
 /// A message to a worker.

@@ -15,6 +15,7 @@ use pico_core::id::{Boot, ConnId, WorkerId};
 use pico_core::internal::admin::Response;
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
+use pico_core::internal::server::Enforced;
 use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToVerifier, ToWorker};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed, Wall};
@@ -126,7 +127,10 @@ impl Net {
             } => {
                 let index = self.enforced.entry(node).or_default();
                 update.changes.iter().for_each(|change| index.apply(change));
-                self.send(node, ToNode::Enforced(WorkerId(0), update.serial));
+                self.send(
+                    node,
+                    ToNode::Enforced(WorkerId(0), Enforced::Revocations(update.serial)),
+                );
             }
             Action::Letter {
                 letter: Message::Worker(ToWorker::AdminResponse(_, response)),

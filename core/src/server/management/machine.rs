@@ -1,30 +1,27 @@
-//! The control plane's part of the management API: runs requests, and confirms their changes.
+//! The control plane's part of the management API: runs requests, and audits their changes.
 
 use super::peers::Peers;
 use super::{Command, Error, Output, Transaction, audit};
-use crate::basics::id::{Boot, WorkerId};
-use crate::basics::reason::Reason;
+use crate::basics::id::Boot;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
 use crate::cluster::management::token::InviteWriter;
 use crate::cluster::management::{Index, Registry};
-use crate::cluster::records::{self, Push, Record};
+use crate::cluster::records::{self, Record};
 use crate::interface::event::Event;
 use crate::interface::host::Port;
-use crate::routing::{self, PeerHealth};
+use crate::routing;
 use crate::server::admin::{Request, RequestId, Response};
 use crate::server::assembly::Assembly;
 use crate::server::directory_entry::Support;
 use crate::server::domains::{Answer, Checker, Lookup};
 use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
-use alloc::collections::{BTreeMap, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::format;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
-use bytes::Bytes;
-use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The managed objects of a node, and the requests that are in progress.
@@ -40,9 +37,6 @@ pub(in crate::server) struct Management {
     has_copy: bool,
     /// Requests that wait for gossip, each with the time of its next attempt.
     deferred: VecDeque<(Instant, Arc<Request>)>,
-    unconfirmed: BTreeMap<RequestId, Unconfirmed>,
-    /// The serial number of the registry that each worker enforces.
-    enforced: BTreeMap<WorkerId, u64>,
     rng: Dice,
     /// This node's ID in version vectors.
     writer: u32,
@@ -72,27 +66,8 @@ pub(in crate::server) struct Surroundings<'a> {
 #[derive(Debug)]
 pub(in crate::server) enum Action {
     Respond(RequestId, Response),
-    /// Send a sync request, and report its end with [`Management::on_pushed`].
-    Push {
-        request: RequestId,
-        to: SocketAddr,
-        body: Bytes,
-        due: Instant,
-    },
     Advertise(Support),
     Event(Event),
-}
-
-/// A change whose response waits for the workers, for storage and for the other nodes.
-#[derive(Debug)]
-struct Unconfirmed {
-    output: Output,
-    /// The registry's serial number and the records' sequence number, once both cover the change.
-    goal: Option<(u64, u64)>,
-    pushes: usize,
-    /// Whether another node has not acknowledged the change.
-    is_partial: bool,
-    due: Instant,
 }
 
 impl Management {
@@ -109,8 +84,6 @@ impl Management {
             has_objects,
             has_copy: has_objects,
             deferred: VecDeque::new(),
-            unconfirmed: BTreeMap::new(),
-            enforced: (0..assembly.workers).map(|id| (WorkerId(id), 0)).collect(),
             rng: seed.fork_at("credentials", instance).roll(),
             writer: seed.fork_at("writer", instance).roll().word(),
             actions: VecDeque::new(),
@@ -118,12 +91,13 @@ impl Management {
     }
 
     /// Runs a request. The caller must then deliver the changed records to [`Self::on_record`].
+    /// Returns the response and the written records if the response must wait for their effect.
     pub(in crate::server) fn run(
         &mut self,
         (request, command): (&Arc<Request>, &Command),
         node: &Surroundings<'_>,
         records: &mut records::Machine,
-    ) {
+    ) -> Option<(Output, Vec<Record>)> {
         let mut tx = Transaction {
             request,
             command,
@@ -145,20 +119,29 @@ impl Management {
         let Transaction { mut written, change, .. } = tx;
         let response = match result {
             Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.due => {
-                return self.deferred.push_back((node.now + RETRY_INTERVAL, Arc::clone(request)));
+                self.deferred.push_back((node.now + RETRY_INTERVAL, Arc::clone(request)));
+                return None;
             }
             Err(error) => error.into(),
             Ok(output) if command.head.method.is_safe() => output.into(),
             // A repeated request waits too, because the first one may not have been stored.
-            Ok(output) => {
+            Ok(mut output) => {
                 self.has_copy |= !written.is_empty();
                 written
                     .extend(change.and_then(|it| self.audit(request, node.settings, it, records)));
-                records.retry_storage();
-                return self.start_confirmation(request, output, written, node, records);
+                if request.caller.tenant().is_none() {
+                    if !records.has_storage() {
+                        output.warn(NOT_DURABLE);
+                    }
+                    if let Some(peer) = self.peers.unsupported(node.peers).next() {
+                        output.warn(&format!("node {peer} does not enforce managed objects"));
+                    }
+                }
+                return Some((output, written));
             }
         };
         self.actions.push_back(Action::Respond(request.id, response));
+        None
     }
 
     /// Logs a change that `request` has made, and adds it to the audit log.
@@ -188,19 +171,6 @@ impl Management {
         self.index.apply(record, records);
     }
 
-    /// Records that a worker enforces the registry with this serial number.
-    pub(in crate::server) fn on_enforced(&mut self, worker: WorkerId, serial: u64) {
-        self.enforced.insert(worker, serial);
-    }
-
-    /// Handles the end of an [`Action::Push`].
-    pub(in crate::server) fn on_pushed(&mut self, request: RequestId, success: bool) {
-        if let Some(change) = self.unconfirmed.get_mut(&request) {
-            change.pushes -= 1;
-            change.is_partial |= !success;
-        }
-    }
-
     /// Returns the next DNS lookup that is due, in a cluster with this number of other nodes.
     pub(in crate::server) fn poll_lookup(
         &mut self,
@@ -226,7 +196,7 @@ impl Management {
         self.deferred.pop_front_if(|(at, _)| *at <= now).map(|(_, request)| request)
     }
 
-    /// Decides whether the node may admit anybody, and confirms the changes that have taken effect.
+    /// Decides whether the node may admit anybody.
     pub(in crate::server) fn review(&mut self, is_joining: bool, records: &records::Machine) {
         let mut lacks_copy = false;
         if !self.has_copy {
@@ -241,7 +211,6 @@ impl Management {
         if records.shares_secrets() && self.advertised.replace(support) != Some(support) {
             self.actions.push_back(Action::Advertise(support));
         }
-        self.confirm(records);
     }
 
     pub(in crate::server) fn poll(&mut self) -> Option<Action> {
@@ -255,71 +224,12 @@ impl Management {
     pub(in crate::server) const fn registry(&self) -> &Registry {
         self.index.registry()
     }
-
-    fn start_confirmation(
-        &mut self,
-        request: &Request,
-        mut output: Output,
-        written: Vec<Record>,
-        node: &Surroundings<'_>,
-        records: &records::Machine,
-    ) {
-        if request.caller.tenant().is_none() {
-            if !records.has_storage() {
-                output.warn(NOT_DURABLE);
-            }
-            if let Some(peer) = self.peers.unsupported(node.peers).next() {
-                output.warn(&format!("node {peer} does not enforce managed objects"));
-            }
-        }
-        let (is_partial, due) = (node.is_isolated, request.due);
-        let mut change = Unconfirmed { output, goal: None, pushes: 0, is_partial, due };
-        let is_needed = !written.is_empty() && records.shares_secrets();
-        let body = Push(written).encode();
-        for (_, peer) in node.peers.iter().filter(|(it, _)| is_needed && self.peers.supports(**it))
-        {
-            if peer.standing == PeerHealth::Suspect {
-                change.is_partial = true;
-                continue;
-            }
-            change.pushes += 1;
-            let (body, due) = (body.clone(), node.now + PUSH_TIMEOUT);
-            self.actions.push_back(Action::Push { request: request.id, to: peer.addr, body, due });
-        }
-        // Workers limit their open requests, so this bounds the map even if the disk hangs.
-        self.unconfirmed.retain(|_, change| change.due > node.now);
-        self.unconfirmed.insert(request.id, change);
-    }
-
-    fn confirm(&mut self, records: &records::Machine) {
-        let latest = (self.index.registry().serial, records.summary().sequence);
-        let is_done = |_: &RequestId, change: &mut Unconfirmed| {
-            let (serial, sequence) = *change.goal.get_or_insert(latest);
-            let is_enforced = self.enforced.values().all(|enforced| *enforced >= serial);
-            is_enforced && change.pushes == 0 && records.is_stored(sequence).is_some()
-        };
-        for (id, mut change) in self.unconfirmed.extract_if(.., is_done) {
-            if change.is_partial {
-                change.output.warn(PARTIAL);
-            }
-            let response = match change.goal.and_then(|(_, at)| records.is_stored(at)) {
-                Some(true) => change.output.into(),
-                Some(false) | None => Error::of(Reason::Internal, NOT_STORED).into(),
-            };
-            self.actions.push_back(Action::Respond(id, response));
-        }
-    }
 }
 
-/// How long a response waits for another node to receive the change.
-const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// How often a request that waits for gossip is tried again.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 /// The part of a request's time that is reserved for confirming its change.
 const RESPONSE_MARGIN: Duration = Duration::from_secs(4);
 
 const NOT_READY: &str = "this node has not received the cluster's objects yet; retry the request";
-const NOT_STORED: &str = "the change is in effect, but this node could not store it; check the \
-    node's log and state directory, and repeat the request";
 const NOT_DURABLE: &str = "this node has no state-dir, so objects are lost when all nodes stop";
-const PARTIAL: &str = "some nodes were unreachable, and apply this change once they reconnect";

@@ -24,7 +24,7 @@ use crate::protocols::head::RequestHead;
 use alloc::string::String;
 use alloc::vec::Vec;
 use body::Body;
-use output::{Error, Output};
+pub(super) use output::{Error, Output};
 use transaction::Transaction;
 
 /// A request to the management API.

@@ -51,7 +51,7 @@ impl Output {
         Self { status: if is_new { 201 } else { 200 }, ..self }
     }
 
-    pub(super) fn warn(&mut self, warning: &str) {
+    pub(in crate::server) fn warn(&mut self, warning: &str) {
         if let Value::Array(all) = self.fields.entry("warnings").or_insert_with(|| json!([])) {
             all.push(warning.into());
         }
@@ -77,7 +77,7 @@ impl Error {
         Self::new(409, "conflict", message)
     }
 
-    pub(super) fn of(reason: Reason, message: impl Into<String>) -> Self {
+    pub(in crate::server) fn of(reason: Reason, message: impl Into<String>) -> Self {
         Self::new(reason.told().status, reason.told().code, message)
     }
 

@@ -1,9 +1,8 @@
 //! Dispatches the requests of the admin API, and connects its queries to the workers and the
 //! cluster.
 
+use super::Node;
 use super::peer_request::Purpose;
-use super::revocations::Edit;
-use super::{Node, revocations};
 use crate::basics::machine::Machine as _;
 use crate::basics::reason::Reason;
 use crate::cluster::gossip;
@@ -42,10 +41,7 @@ impl Node {
                 self.audit(&request, "renew", format!("certificate {name}"));
                 self.renew_certificate(request.id, name);
             }
-            Operation::Revocations(edit) => {
-                let edit = edit.clone();
-                self.edit_revocations(&request, edit);
-            }
+            Operation::Revocations(edit) => self.edit_revocations(&request, edit.clone()),
         }
     }
 
@@ -86,50 +82,7 @@ impl Node {
         }
     }
 
-    fn edit_revocations(&mut self, request: &Arc<Request>, mut edit: Edit) {
-        if let Edit::Add { revocation, .. } = &mut edit {
-            *revocation = self.clocks().postdate(revocation);
-        }
-        let (action, of, name) = match &edit {
-            Edit::Add { revocation, .. } => ("revoke", revocation.of, &revocation.name),
-            Edit::Remove(of, name) => ("unrevoke", *of, name),
-        };
-        let object = format!("{} {}", of.word(), name.without_issuer().text());
-        let before = self.records.summary();
-        self.send_to_revocations(revocations::Input::Edit(Arc::clone(request), edit));
-        if self.records.summary() != before {
-            self.audit(request, action, object);
-        }
-    }
-
-    /// Adds warnings about the cluster to the confirmation of a change of revocations. Returns an
-    /// error instead if a new revocation may miss tokens.
-    pub(super) fn qualify(&self, mut response: Response) -> Response {
-        let Response::Report(report) = &mut response else { return response };
-        let Some(receipt) = &mut report.1.receipt else { return response };
-        if !self.join_failures().is_empty() {
-            receipt.warnings.push(ISOLATED.into());
-        }
-        if let Some(added) = &receipt.added {
-            let clocks = self.clocks();
-            if let Some(skew) = clocks.uncovered(added) {
-                let why = format!(
-                    "the revocation is in effect but may miss recent tokens, because {}: correct \
-                     the clocks and repeat the request, or revoke the tokens by ID",
-                    skew.describe()
-                );
-                return revocations::refusal(Reason::Internal, &why);
-            }
-            let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
-            receipt.warnings.extend(worst.map(|it| it.describe() + "; synchronize the clocks"));
-        }
-        response
-    }
-
     fn query_context<'a>(&'a self, request: &'a Request) -> Context<'a> {
         Context { now: self.clock.now(), node: &self.settings.node_id, request }
     }
 }
-
-const ISOLATED: &str = "this node cannot join the cluster, so the other nodes lack this change: \
-    repeat it on one of them, and see pico status";

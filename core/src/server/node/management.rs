@@ -1,6 +1,6 @@
 //! Connects the management API to the records, the workers and the cluster.
 
-use super::peer_request::Purpose;
+use super::confirmations::Outcome;
 use super::{Lifecycle, Node};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -35,7 +35,11 @@ impl Node {
             has_skew,
             invites: self.options.invites.as_deref(),
         };
-        management.run((request, command), &node, &mut self.records);
+        if let Some((output, written)) =
+            management.run((request, command), &node, &mut self.records)
+        {
+            self.await_effect(request, Outcome::Object(output), written);
+        }
         self.pump_records();
     }
 
@@ -69,6 +73,7 @@ impl Node {
         let Ok(push) = Push::decode(body) else { return Bytes::new() };
         self.send_to_records(Input::Pushed(push));
         self.pump_management();
+        self.publish_revocations();
         Push::default().encode()
     }
 
@@ -89,12 +94,6 @@ impl Node {
         while let Some(action) = self.management.as_mut().and_then(Management::poll) {
             match action {
                 Action::Respond(id, response) => self.respond(id, response),
-                Action::Push { request, to, body, due } => {
-                    if let Some(cluster) = &mut self.cluster {
-                        cluster.dial(Purpose::Push(request, body), to, due);
-                        self.actions.append(&mut cluster.actions);
-                    }
-                }
                 Action::Advertise(support) => {
                     self.advertise(DirectoryEntry::Support(Some(support)));
                     self.pump();

@@ -3,11 +3,11 @@
 //! Each part queues its actions, and a `pump` method performs them. Some orders matter:
 //!
 //! 1. Every write to the records is followed by `pump_records`, which passes the changes to their
-//!    features. `pump_history` does that itself, and `pump_records` ends with `pump_revocations`.
+//!    features. `pump_history` does that itself.
 //! 2. `pump` runs gossip, whose events change routes and records. `poll` calls it only while no
 //!    action is queued, so `tick` must call it too, after the parts that can advertise something.
 //! 3. `pump_management` follows both. It publishes the registry that `pump_records` has updated,
-//!    and only then responds. `pump_queries` follows each input of a query.
+//!    and only then can `confirm_changes` respond. `pump_queries` follows each input of a query.
 //! 4. Routes and revocations are published last, once for any number of changes. Held calls return
 //!    to their workers after the routes that they have waited for.
 
@@ -16,6 +16,7 @@ mod admin;
 mod balance;
 mod clocks;
 mod cluster;
+mod confirmations;
 mod domains;
 mod evacuation;
 mod health;
@@ -119,6 +120,7 @@ pub struct Node {
     records: records::Machine,
     history: Option<Box<History>>,
     revocations: Revocations,
+    confirmations: confirmations::Confirmations,
     management: Option<Management>,
     queries: Queries,
     last_use: LastUse,
@@ -174,8 +176,8 @@ impl Node {
             slow_request: assembly.options.slow_request(),
             records: records::Machine::new(records),
             history: assembly.history.clone().map(history),
+            confirmations: confirmations::Confirmations::new(workers),
             revocations: Revocations::new(
-                workers,
                 settings.tokens.clone(),
                 assembly.options.login.as_deref(),
             ),
@@ -315,13 +317,11 @@ impl Node {
                     self.send_to_worker(worker, ToWorker::MoveAgents(since));
                 }
             }
-            ToNode::Revoked(one) => self.send_to_revocations(RevocationsInput::Extend(one)),
-            ToNode::Enforced(worker, serial) => {
-                self.send_to_revocations(RevocationsInput::Enforced(worker, serial));
+            ToNode::Revoked(extension) => {
+                self.confirmations.extend(&extension);
+                self.send_to_revocations(RevocationsInput::Import(extension));
             }
-            ToNode::RegistryEnforced(worker, serial) => {
-                self.management.iter_mut().for_each(|it| it.on_enforced(worker, serial));
-            }
+            ToNode::Enforced(worker, enforced) => self.confirmations.acknowledge(worker, enforced),
             ToNode::TrustedIssuers(all) => self.send_to_revocations(RevocationsInput::Issuers(all)),
             ToNode::CredentialUsed(key) => self.last_use.on_used(now, key),
             ToNode::CredentialsHeld(keys) => self.last_use.on_held(now, keys),
@@ -394,9 +394,7 @@ impl Node {
         match event {
             Event::Entry(node, entry) => self.handle_entry(node, entry),
             Event::Records(input) => self.send_to_records(input),
-            Event::Pushed(request, success) => {
-                self.management.iter_mut().for_each(|it| it.on_pushed(request, success));
-            }
+            Event::Pushed(request, success) => self.confirmations.on_pushed(request, success),
             Event::HandedOver(to, success) => self.continue_handover(to, success),
             Event::Part(id, node, result) => {
                 self.send_to_queries(queries::Input::PeerPart(id, node, result));
@@ -525,6 +523,7 @@ impl Machine for Node {
         }
         if !self.lifecycle.is_over() {
             self.pump_management();
+            self.confirm_changes();
         }
         // `Done` must be the last action that the driver receives.
         if !self.lifecycle.is_over() {

@@ -56,9 +56,6 @@ impl Node {
             }
         }
         self.acme.confirm_flush(&self.records, &mut self.actions);
-        let gossip = self.cluster.as_ref().map(|cluster| &cluster.gossip);
-        self.revocations.confirm(&self.records, gossip);
-        self.pump_revocations();
         if let Some(cluster) = &mut self.cluster {
             self.actions.append(&mut cluster.actions);
         }
@@ -70,13 +67,12 @@ impl Node {
         self.pump_records();
     }
 
-    fn pump_revocations(&mut self) {
+    pub(super) fn pump_revocations(&mut self) {
         use revocations::Action;
         while let Some(action) = self.revocations.poll() {
             match action {
                 Action::Advertise(entry) => self.advertise(entry),
                 Action::Disconnect(endpoint) => self.broadcast(&ToWorker::Disconnect(endpoint)),
-                Action::Respond(id, response) => self.respond(id, self.qualify(response)),
                 Action::Note(note) => self.actions.push_back(host::Action::Note(note)),
                 Action::Event(event) => self.events.push(event),
             }

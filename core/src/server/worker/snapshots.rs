@@ -5,7 +5,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::routing::{EndpointId, RouteKey};
-use crate::server::message::ToNode;
+use crate::server::message::{Enforced, ToNode};
 use crate::server::snapshot::Snapshot;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
@@ -24,7 +24,8 @@ impl Worker {
         if before.registry.serial != self.snapshot.registry.serial {
             self.apply_managed_rules(&before.registry);
             self.authorize(|it, cx| it.withdraw_access(cx, &before.registry));
-            self.send_to_node(ToNode::RegistryEnforced(self.id, self.snapshot.registry.serial));
+            let enforced = Enforced::Objects(self.snapshot.registry.serial);
+            self.send_to_node(ToNode::Enforced(self.id, enforced));
         }
         if Arc::ptr_eq(&before.file_rules, &self.snapshot.file_rules) {
             return;

@@ -1,95 +1,195 @@
-//! Operators' requests to add or remove revocations (`spec/admin.md`). A request succeeds only when
-//! every worker enforces the change and storage has written it.
+//! Operators' requests to add or remove revocations (`spec/admin.md`).
 
-use crate::access::auth::{Revocation, RevokedName};
-use crate::basics::id::WorkerId;
+use super::Revocations;
+use super::legacy::older_nodes;
+use super::list::REVOCATIONS_MAX;
+use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, RevokedName};
 use crate::basics::reason::Reason;
-use crate::cluster::records;
+use crate::basics::wall::Wall;
+use crate::cluster::records::{self, Kind};
+use crate::interface::host::Port;
 use crate::proxy::answer;
-use crate::server::admin::{RequestId, Response};
-use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
+use crate::server::admin::{Request, Response};
+use crate::server::node::Node;
+use crate::server::node::confirmations::Outcome;
+use crate::server::status::details::{Details, Receipt};
+use crate::server::status::{Paging, Report, listing};
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::format;
+use alloc::string::String;
 use alloc::vec::Vec;
 
-/// The changes that have been made, and are not yet both enforced and stored.
-#[derive(Default, Debug)]
-pub(super) struct Unconfirmed {
-    requests: VecDeque<Request>,
-    /// The serial number of the last update that each worker has acknowledged.
-    enforced: BTreeMap<WorkerId, u64>,
+/// An operator's change to the revocations.
+#[derive(Clone, Debug)]
+pub enum Edit {
+    /// Add a revocation.
+    Add {
+        /// The revocation.
+        revocation: Revocation,
+        /// The number of this node's tunnels that the revocation closes.
+        tunnels: usize,
+        /// The issuers of those tunnels, if the operator has named none. Several are an error.
+        issuers: BTreeSet<RevokedName>,
+    },
+    /// Remove all revocations of exactly this kind and name.
+    Remove(Revoked, RevokedName),
 }
 
+/// A change that has been made.
 #[derive(Debug)]
-struct Request {
-    id: RequestId,
-    change: Requested,
-    /// The update that the workers must acknowledge, and the sequence number that storage must
-    /// reach. They are known once the records have reported the change.
-    goal: Option<(u64, u64)>,
-}
-
-/// A change that an operator has requested.
-#[derive(Debug)]
-pub(super) enum Requested {
+pub(in crate::server::node) enum Requested {
     /// A new revocation, and the number of tunnels that it closes.
     Add(Revocation, usize),
     Remove(Vec<Revocation>),
 }
 
-impl Unconfirmed {
-    pub(super) fn new(workers: u16) -> Self {
-        let enforced = (0..workers).map(|id| (WorkerId(id), 0)).collect();
-        Self { requests: VecDeque::new(), enforced }
-    }
-
-    pub(super) fn push(&mut self, id: RequestId, change: Requested) {
-        // Requests accumulate only if a disk or a worker hangs. The oldest have timed out by then.
-        if self.requests.len() >= UNCONFIRMED_MAX {
-            self.requests.pop_front();
+impl Node {
+    /// Makes an operator's change, and responds once it is in effect.
+    pub(in crate::server::node) fn edit_revocations(&mut self, request: &Request, mut edit: Edit) {
+        if let Edit::Add { revocation, .. } = &mut edit {
+            *revocation = self.clocks().postdate(revocation);
         }
-        self.requests.push_back(Request { id, change, goal: None });
+        let (action, of, name) = match &edit {
+            Edit::Add { revocation, .. } => ("revoke", revocation.of, &revocation.name),
+            Edit::Remove(of, name) => ("unrevoke", *of, name),
+        };
+        let object = format!("{} {}", of.word(), name.without_issuer().text());
+        let before = self.records.summary();
+        match self.revocations.edit(edit, &mut self.records) {
+            Ok(requested) => {
+                let changed = match &requested {
+                    Requested::Add(added, _) => core::slice::from_ref(added),
+                    Requested::Remove(all) => all,
+                };
+                let record = |it: &Revocation| {
+                    self.records.record(Kind::REVOCATION, it.key().as_bytes()).cloned()
+                };
+                let written = changed.iter().filter_map(record).collect();
+                self.await_effect(request, Outcome::Revocation(requested), written);
+            }
+            Err(response) => self.respond(request.id, response),
+        }
+        self.pump_revocations();
+        self.pump_records();
+        if self.records.summary() != before {
+            self.audit(request, action, object);
+        }
     }
 
-    /// Makes the requests for the same name also wait for the extension `revocation`.
-    pub(super) fn extend(&mut self, revocation: &Revocation) {
-        for request in &mut self.requests {
-            if let Requested::Add(added, _) = &mut request.change
-                && (added.of, &added.name) == (revocation.of, &revocation.name)
-            {
-                (added.at, request.goal) = (added.at.max(revocation.at), None);
+    /// Returns the response to a change that this node enforces and has stored. It is an error if
+    /// a new revocation may miss tokens.
+    pub(in crate::server::node) fn revocation_receipt(
+        &self,
+        change: Requested,
+        partial: Option<&str>,
+    ) -> Response {
+        let Revocations { list, legacy, token_ports, trusted_issuers, login_issuer, .. } =
+            &self.revocations;
+        let gossip = self.gossip();
+        let older =
+            || gossip.into_iter().flat_map(|it| older_nodes(it).map(move |boot| (it, boot)));
+        let is_isolated = !self.join_failures().is_empty();
+        let mut receipt = Receipt {
+            added: None,
+            stored: self.records.has_storage(),
+            open_ports: [Port::Upstream, Port::Proxy].into(),
+            older_nodes: older().count(),
+            unknown_issuer: false,
+            warnings: is_isolated
+                .then_some(ISOLATED)
+                .or(partial)
+                .map(String::from)
+                .into_iter()
+                .collect(),
+        };
+        receipt.open_ports.retain(|port| !token_ports.contains(port));
+        let report = match change {
+            Requested::Add(revocation, tunnels) => {
+                let clocks = self.clocks();
+                if !older().all(|node| legacy.reaches(&revocation, node, list.now())) {
+                    return refusal(Reason::Overloaded, OLDER_NODES_FULL);
+                } else if let Some(skew) = clocks.uncovered(&revocation) {
+                    let why = format!(
+                        "the revocation is in effect but may miss recent tokens, because {}: \
+                         correct the clocks and repeat the request, or revoke the tokens by ID",
+                        skew.describe()
+                    );
+                    return refusal(Reason::Internal, &why);
+                }
+                let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
+                receipt.warnings.extend(worst.map(|it| it.describe() + "; synchronize the clocks"));
+                receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
+                    let own = [RevokedName::no_issuer(), RevokedName::new(CREDENTIAL_ISSUER)];
+                    !own.iter().chain(trusted_issuers).chain(login_issuer).any(|it| *it == issuer)
+                });
+                if login_issuer.is_some() && revocation.of != Revoked::Token {
+                    // The revocation ends sessions, even if the proxy port requires no tokens.
+                    receipt.open_ports.retain(|port| *port != Port::Proxy);
+                }
+                receipt.added = Some(revocation.clone());
+                Report::Revoked(revocation, tunnels)
+            }
+            Requested::Remove(all) => Report::Revocations(listing(
+                all.len(),
+                all.into_iter(),
+                Paging::MOST,
+                Revocation::key,
+            )),
+        };
+        let (revocations, receipt) = (list.len(), Some(receipt));
+        Response::Report(Box::new((report, Details { revocations, receipt, ..Details::default() })))
+    }
+}
+
+impl Revocations {
+    /// Writes an operator's change. Returns the response instead if there is nothing to confirm.
+    fn edit(&mut self, edit: Edit, records: &mut records::Machine) -> Result<Requested, Response> {
+        match edit {
+            Edit::Add { issuers, .. } if issuers.len() > 1 => Err(ambiguous(&issuers)),
+            Edit::Add { revocation, tunnels, .. } => {
+                let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
+                let is_new = !self.list.is_expired(&revocation) && !self.list.contains(&revocation);
+                let disconnects = revocation.of == Revoked::Tunnels;
+                if is_new
+                    && (self.list.len() >= REVOCATIONS_MAX && !disconnects
+                        || records.put(Kind::REVOCATION, key.as_bytes(), &[], expires).is_err())
+                {
+                    return Err(refusal(Reason::Overloaded, FULL));
+                } else if disconnects {
+                    // Closing tunnels has no lasting effect.
+                    let report = Report::Revoked(revocation, tunnels);
+                    return Err(Response::Report(Box::new((report, Details::default()))));
+                }
+                Ok(Requested::Add(revocation, tunnels))
+            }
+            Edit::Remove(of, name) => {
+                let found = self.list.named(of, &name);
+                found.first().ok_or_else(|| refusal(Reason::NotFound, NOT_REVOKED))?;
+                // An expired tombstone stays in force until its space is needed. Letting it expire
+                // early thus changes nothing, except that removals make room in a full list.
+                let expires = Wall::from_unix(self.list.now() + TOMBSTONE_SECONDS);
+                for revocation in &found {
+                    records
+                        .delete_until(Kind::REVOCATION, revocation.key().as_bytes(), expires)
+                        .map_err(|_| Response::Error(Reason::Internal))?;
+                    // The record of an expired revocation may have been evicted already.
+                    self.lift(revocation);
+                }
+                Ok(Requested::Remove(found))
             }
         }
-    }
-
-    /// Records that a worker enforces all updates up to `serial`.
-    pub(super) fn acknowledge(&mut self, worker: WorkerId, serial: u64) {
-        self.enforced.insert(worker, serial);
-    }
-
-    /// Removes a request whose change is enforced and whose write has ended, and returns whether the
-    /// write succeeded. `serial` is the update that covers all changes so far.
-    pub(super) fn pop(
-        &mut self,
-        serial: u64,
-        records: &records::Machine,
-    ) -> Option<(RequestId, Requested, bool)> {
-        let (at, is_stored) = self.requests.iter_mut().enumerate().find_map(|(at, request)| {
-            let goal = *request.goal.get_or_insert_with(|| (serial, records.summary().sequence));
-            let is_enforced = self.enforced.values().all(|enforced| goal.0 <= *enforced);
-            Some((at, records.is_stored(goal.1).filter(|_| is_enforced)?))
-        })?;
-        self.requests.remove(at).map(|request| (request.id, request.change, is_stored))
     }
 }
 
 /// Returns an error response with the message `why`.
-pub(in crate::server) fn refusal(reason: Reason, why: &str) -> Response {
+fn refusal(reason: Reason, why: &str) -> Response {
     let (head, body) = answer::error_with_message(reason, &why, "");
     Response::Json(head.status.as_u16(), body.freeze())
 }
 
 /// Returns the response to a request that would close the tunnels of several issuers.
-pub(super) fn ambiguous(issuers: &BTreeSet<RevokedName>) -> Response {
+fn ambiguous(issuers: &BTreeSet<RevokedName>) -> Response {
     let names = issuers.iter().take(ISSUERS_NAMED).map(RevokedName::text);
     let why = format!(
         "nothing was revoked, because tokens of {} issuers have this name ({}): choose one with \
@@ -102,5 +202,15 @@ pub(super) fn ambiguous(issuers: &BTreeSet<RevokedName>) -> Response {
 
 /// The maximum number of issuers in an error message.
 const ISSUERS_NAMED: usize = 8;
-/// The maximum number of changes that wait for confirmation.
-const UNCONFIRMED_MAX: usize = 1_024;
+
+const ISOLATED: &str = "this node cannot join the cluster, so the other nodes lack this change: \
+    repeat it on one of them, and see pico status";
+const FULL: &str = "nothing was revoked, because the revocation list is full: remove entries with \
+    pico revoke remove, or rotate the signing key";
+const NOT_REVOKED: &str =
+    "no revocation has this type, name and issuer: see pico status revocations";
+const OLDER_NODES_FULL: &str = "the revocation is not in effect on nodes older than 0.1.2, which \
+    hold at most 4096 revocations: upgrade or stop them. The other nodes enforce it";
+/// The minimum time for which a removed revocation is remembered, so that all nodes learn of the
+/// removal.
+const TOMBSTONE_SECONDS: u64 = 60 * 60;

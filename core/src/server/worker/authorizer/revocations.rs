@@ -9,7 +9,7 @@ use crate::access::auth::index::{Change, Update};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::server::access::Access;
 use crate::server::connection::Connection;
-use crate::server::message::ToNode;
+use crate::server::message::{Enforced, ToNode};
 use crate::server::tunnel::agent::AgentConnection;
 use crate::server::worker::connections::Connections;
 
@@ -39,7 +39,7 @@ impl Authorizer {
                 Change::Remove(_) => self.revoked.apply(change),
             }
         }
-        cx.send_to_node(ToNode::Enforced(cx.worker, update.serial));
+        cx.send_to_node(ToNode::Enforced(cx.worker, Enforced::Revocations(update.serial)));
     }
 
     /// Closes the tunnels and aborts the calls that a revocation applies to.

@@ -1,0 +1,160 @@
+//! Holds back the response to a change of access until the change is in effect: every worker
+//! enforces it, storage has written it, and the other nodes have received it.
+
+use super::Node;
+use super::peer_request::Purpose;
+use super::revocations::Requested;
+use crate::access::auth::Revocation;
+use crate::basics::id::WorkerId;
+use crate::basics::reason::Reason;
+use crate::basics::time::Instant;
+use crate::cluster::records::{self, Push, Record};
+use crate::routing::PeerHealth;
+use crate::server::admin::{Request, RequestId};
+use crate::server::management::{Error, Output};
+use crate::server::message::Enforced;
+use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
+use core::time::Duration;
+
+/// The changes that have been made, and whose responses wait.
+#[derive(Debug)]
+pub(super) struct Confirmations {
+    pending: BTreeMap<RequestId, Pending>,
+    /// What each worker enforces.
+    enforced: BTreeMap<WorkerId, Serials>,
+}
+
+/// The result of a request that has changed access.
+#[derive(Debug)]
+pub(super) enum Outcome {
+    Object(Output),
+    Revocation(Requested),
+}
+
+#[derive(Debug)]
+struct Pending {
+    outcome: Outcome,
+    /// What the workers must enforce, and the sequence number that storage must reach. Both are
+    /// known once the records have reported the change.
+    goal: Option<(Serials, u64)>,
+    pushes: usize,
+    /// Whether another node has not acknowledged the change.
+    is_partial: bool,
+    due: Instant,
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+struct Serials {
+    objects: u64,
+    revocations: u64,
+}
+
+impl Confirmations {
+    pub(super) fn new(workers: u16) -> Self {
+        let enforced = (0..workers).map(|id| (WorkerId(id), Serials::default())).collect();
+        Self { pending: BTreeMap::new(), enforced }
+    }
+
+    pub(super) fn acknowledge(&mut self, worker: WorkerId, enforced: Enforced) {
+        let serials = self.enforced.entry(worker).or_default();
+        match enforced {
+            Enforced::Objects(serial) => serials.objects = serial,
+            Enforced::Revocations(serial) => serials.revocations = serial,
+        }
+    }
+
+    /// Handles the end of a push to another node.
+    pub(super) fn on_pushed(&mut self, request: RequestId, success: bool) {
+        if let Some(change) = self.pending.get_mut(&request) {
+            change.pushes -= 1;
+            change.is_partial |= !success;
+        }
+    }
+
+    /// Makes the requests for the same name also wait for `extension`, which has a later time.
+    pub(super) fn extend(&mut self, extension: &Revocation) {
+        for change in self.pending.values_mut() {
+            if let Outcome::Revocation(Requested::Add(added, _)) = &mut change.outcome
+                && (added.of, &added.name) == (extension.of, &extension.name)
+            {
+                (added.at, change.goal) = (added.at.max(extension.at), None);
+            }
+        }
+    }
+
+    /// Removes a change that waits for nothing more, and returns whether it was stored. `latest`
+    /// covers all changes so far.
+    fn pop(
+        &mut self,
+        latest: Serials,
+        records: &records::Machine,
+    ) -> Option<(RequestId, Pending, bool)> {
+        let (id, is_stored) = self.pending.iter_mut().find_map(|(id, change)| {
+            let goal = change.goal.get_or_insert_with(|| (latest, records.summary().sequence));
+            let Serials { objects, revocations } = goal.0;
+            let covers = |it: &Serials| it.objects >= objects && it.revocations >= revocations;
+            let is_in_effect = change.pushes == 0 && self.enforced.values().all(covers);
+            Some((*id, records.is_stored(goal.1).filter(|_| is_in_effect)?))
+        })?;
+        Some((id, self.pending.remove(&id)?, is_stored))
+    }
+}
+
+impl Node {
+    /// Pushes the `written` records to the other nodes, and waits for the change to take effect.
+    pub(super) fn await_effect(
+        &mut self,
+        request: &Request,
+        outcome: Outcome,
+        written: Vec<Record>,
+    ) {
+        let (now, is_partial) = (self.clock.now(), !self.join_failures().is_empty());
+        let mut change = Pending { outcome, goal: None, pushes: 0, is_partial, due: request.due };
+        if let (Some(cluster), Some(management)) = (&mut self.cluster, &self.management)
+            && !written.is_empty()
+            && self.records.shares_secrets()
+        {
+            let body = Push(written).encode();
+            let peers = cluster.peers.iter().filter(|(node, _)| management.peers.supports(**node));
+            for (addr, standing) in peers.map(|it| (it.1.addr, it.1.standing)).collect::<Vec<_>>() {
+                if standing == PeerHealth::Suspect {
+                    change.is_partial = true;
+                } else {
+                    change.pushes += 1;
+                    cluster.dial(Purpose::Push(request.id, body.clone()), addr, now + PUSH_TIMEOUT);
+                }
+            }
+            self.actions.append(&mut cluster.actions);
+        }
+        self.records.retry_storage();
+        // Workers limit their open requests, so this bounds the map even if the disk hangs.
+        self.confirmations.pending.retain(|_, change| change.due > now);
+        self.confirmations.pending.insert(request.id, change);
+    }
+
+    /// Responds to the requests whose changes are in effect.
+    pub(super) fn confirm_changes(&mut self) {
+        let objects = self.management.as_ref().map_or(0, |it| it.registry().serial);
+        let latest = Serials { objects, revocations: self.revocations.serial() };
+        while let Some((id, change, is_stored)) = self.confirmations.pop(latest, &self.records) {
+            let warning = change.is_partial.then_some(PARTIAL);
+            let response = match change.outcome {
+                _ if !is_stored => Error::of(Reason::Internal, NOT_STORED).into(),
+                Outcome::Object(mut output) => {
+                    warning.into_iter().for_each(|it| output.warn(it));
+                    output.into()
+                }
+                Outcome::Revocation(requested) => self.revocation_receipt(requested, warning),
+            };
+            self.respond(id, response);
+        }
+    }
+}
+
+/// How long a response waits for another node to receive the change.
+const PUSH_TIMEOUT: Duration = Duration::from_secs(1);
+
+const NOT_STORED: &str = "the change is in effect, but this node could not store it, so a restart \
+    may undo it; check the node's log and state directory, and repeat the request";
+const PARTIAL: &str = "some nodes were unreachable, and apply this change once they reconnect";
