@@ -122,6 +122,15 @@ impl EndpointPattern {
         }
     }
 
+    /// Returns `true` if a token with the patterns `grant` allows every endpoint that this pattern
+    /// allows. With `subdomains`, a pattern that names a last label also allows endpoints below that
+    /// label, as `a-x.b` does and `a-*` does not.
+    pub(crate) fn is_within(&self, grant: &[Self], subdomains: bool) -> bool {
+        let is_covered = |pattern: &Self| grant.iter().any(|it| it.covers(pattern));
+        let parent = self.0.rsplit_once('.').filter(|_| subdomains && !grant.contains(self));
+        is_covered(self) && parent.is_none_or(|(_, label)| is_covered(&Self(label.into())))
+    }
+
     /// Returns `true` if the pattern matches `endpoint`, and its author chose the last label: the
     /// wildcard either does not supply the last dot, or is the whole last label.
     fn names_parent_of(&self, endpoint: &EndpointId) -> bool {
@@ -179,6 +188,39 @@ mod tests {
             &[""],
         ] {
             assert_eq!(find(values), Some(Err(Reason::Unauthenticated)), "{values:?}");
+        }
+    }
+
+    /// Returns all texts of up to `length` of these characters.
+    fn texts(alphabet: &str, length: usize) -> Vec<String> {
+        let shorter = if length == 0 { Vec::new() } else { texts(alphabet, length - 1) };
+        let longer =
+            shorter.iter().flat_map(|it| alphabet.chars().map(move |c| alloc::format!("{it}{c}")));
+        longer.chain([String::new()]).collect()
+    }
+
+    #[test]
+    fn a_pattern_within_a_grant_adds_no_endpoint_to_that_grant() {
+        let patterns: Vec<_> =
+            texts("ab-.*", 5).iter().filter_map(|it| EndpointPattern::parse(it).ok()).collect();
+        let ids: Vec<EndpointId> =
+            texts("ab-.", 6).iter().filter_map(|it| it.parse().ok()).collect();
+        let allows = |grant: &Grant, id: &EndpointId, subdomains: bool| {
+            grant.covers(id) && !(subdomains && grant.is_foreign_subdomain(id))
+        };
+        for own in ["a a-*", "*", "*.a", "a.*", "a*b b", "a-*.b", "a* *b", "a.b"] {
+            let endpoints = own.split(' ').map(|it| EndpointPattern::parse(it).unwrap()).collect();
+            let parent = Grant { endpoints, ..Grant::default() };
+            for subdomains in [false, true] {
+                // Patterns can allow more together than alone, so the child has all of them.
+                let within = |it: &&EndpointPattern| it.is_within(&parent.endpoints, subdomains);
+                let endpoints = patterns.iter().filter(within).cloned().collect();
+                let child = Grant { endpoints, ..Grant::default() };
+                for id in &ids {
+                    let expected = allows(&parent, id, subdomains);
+                    assert_eq!(allows(&child, id, subdomains), expected, "{own}: {id}");
+                }
+            }
         }
     }
 

@@ -116,7 +116,7 @@ impl Access {
 
     /// Returns whether the token covers `endpoint`.
     pub(super) fn allows(&self, endpoint: &EndpointId) -> bool {
-        let is_foreign = self.subdomains && self.grant().is_foreign_subdomain(endpoint);
+        let is_foreign = self.subdomains && self.principal.is_foreign_subdomain(endpoint);
         let is_revoked = self.revoked.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
         self.grant().covers(endpoint) && !is_foreign && !is_revoked
     }

@@ -1,6 +1,7 @@
 //! The holder of a verified token (`spec/scopes.md`).
 
 use super::Grant;
+use crate::routing::EndpointId;
 use alloc::string::String;
 
 /// What a verified token proves: the role of its holder, and its claims.
@@ -29,6 +30,14 @@ impl Principal {
     /// Returns the tenant's name, if the token is a credential.
     pub fn tenant(&self) -> Option<&str> {
         (self.role == Role::Tenant).then_some(&self.grant.name)
+    }
+
+    /// Returns whether `endpoint` is a subdomain of a name that the holder may not use. No pattern
+    /// of a credential reaches below another name than its tenant's.
+    pub(crate) fn is_foreign_subdomain(&self, endpoint: &EndpointId) -> bool {
+        let Some((_, parent)) = endpoint.as_str().rsplit_once('.') else { return false };
+        self.tenant().is_some_and(|name| parent.split('-').next() != Some(name))
+            || self.grant.is_foreign_subdomain(endpoint)
     }
 
     /// Returns `TENANT/ID` if the token is a credential.

@@ -1,13 +1,10 @@
 //! The routes under `/tenants/NAME/credentials`.
 
-use super::transaction::common;
+use super::transaction::{common, default_endpoints};
 use super::{Body, Error, Output, Transaction, last_use, tenants};
-use crate::access::auth::EndpointPattern;
 use crate::basics::seed::{fnv1a, splitmix64};
 use crate::cluster::api::management as api;
-use crate::cluster::management::{
-    Credential, Entry, Object as _, Scope, credential_prefix, owner, token,
-};
+use crate::cluster::management::{Credential, Entry, Object as _, Scope, credential_prefix, token};
 use crate::cluster::records::{Kind, NEVER};
 use crate::interface::host::Port;
 use alloc::format;
@@ -133,7 +130,7 @@ fn parse(tx: &Transaction<'_>, name: &str) -> Result<Credential, Error> {
     };
     let expires = expires.map_err(|why| Error::invalid("expires", why))?;
     body.finish(&[])?;
-    let endpoints = endpoints(name, scope, &given);
+    let endpoints = endpoints(tx, name, scope, &given);
     let endpoints = endpoints.map_err(|why| Error::invalid("endpoints", why))?;
     Ok(Credential { hash: String::new(), scope, endpoints, expires, issued: None, description })
 }
@@ -148,9 +145,14 @@ fn inherit(tx: &Transaction<'_>, credential: &mut Credential) -> Result<(), Erro
     Ok(())
 }
 
-fn endpoints(name: &str, scope: Scope, given: &[String]) -> Result<Vec<String>, String> {
+fn endpoints(
+    tx: &Transaction<'_>,
+    name: &str,
+    scope: Scope,
+    given: &[String],
+) -> Result<Vec<String>, String> {
     if given.is_empty() {
-        return Ok([format!("{name}-*"), name.into()].into());
+        return Ok(default_endpoints(name).into());
     }
     if scope == Scope::Manage {
         return Err("cannot restrict the scope manage, which can create other credentials".into());
@@ -158,12 +160,7 @@ fn endpoints(name: &str, scope: Scope, given: &[String]) -> Result<Vec<String>, 
     if given.len() > ENDPOINTS_MAX {
         return Err(format!("expected at most {ENDPOINTS_MAX} items; use a pattern with *"));
     }
-    let parse = |text: &String| {
-        let pattern = EndpointPattern::parse(text).ok().filter(|it| owner(it.as_str()) == name);
-        let why = || format!("expected {name} or a name that starts with {name}-, not {text:?}");
-        pattern.map(|it| it.as_str().into()).ok_or_else(why)
-    };
-    given.iter().map(parse).collect()
+    given.iter().map(|text| Ok(tx.within_tenant(name, text)?.as_str().into())).collect()
 }
 
 fn description(body: &mut Body) -> Result<String, Error> {
@@ -184,9 +181,11 @@ fn view(
     key: &str,
     entry: Entry<Credential>,
 ) -> Result<api::Credential, Error> {
-    let (common, (tenant, id)) = (common(&entry), key.split_once('/').unwrap_or_default());
+    let (mut common, (tenant, id)) = (common(&entry), key.split_once('/').unwrap_or_default());
     let Credential { scope, endpoints, expires, description, .. } =
         entry.object.ok_or_else(|| missing(key))?;
+    let foreign = endpoints.iter().filter_map(|it| tx.within_tenant(tenant, it).err());
+    common.warnings.extend(foreign.map(|why| why + ", so the credential does not allow it"));
     let nodes = (tx.node.settings.boot, tx.node.peers);
     let last_used = last_use::read(tx.records, key, nodes, tx.request.unix);
     let rest = api::Credential { last_used, ..api::Credential::default() };

@@ -2,6 +2,7 @@
 
 use super::peers::Peers;
 use super::{Body, Command, Error, Output, Surroundings};
+use crate::access::auth::EndpointPattern;
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Dice, fnv1a};
 use crate::basics::sorted_set::SortedSet;
@@ -84,12 +85,24 @@ impl<'a> Transaction<'a> {
     /// Fails if the caller is a tenant who does not own `endpoint`. The error depends only on the
     /// name, so it reveals nothing about other tenants.
     pub(super) fn require_owner(&self, endpoint: &str) -> Result<(), Error> {
-        match self.tenant() {
-            Some(name) if name != owner(endpoint) => {
-                let why = format!("this credential manages only {name} and {name}-*");
-                Err(Error::of(Reason::Forbidden, why))
+        let Some(name) = self.tenant() else { return Ok(()) };
+        self.within_tenant(name, endpoint)
+            .map(drop)
+            .map_err(|why| Error::of(Reason::Forbidden, why))
+    }
+
+    /// Parses an endpoint ID or pattern, if the tenant `name` may use all endpoints that it matches.
+    pub(super) fn within_tenant(&self, name: &str, text: &str) -> Result<EndpointPattern, String> {
+        let own = Vec::from_iter(
+            default_endpoints(name).iter().flat_map(|it| EndpointPattern::parse(it)),
+        );
+        let pattern = EndpointPattern::parse(text).ok().filter(|it| it.is_within(&own, false));
+        match pattern {
+            Some(it) if it.is_within(&own, self.node.settings.public_url.is_some()) => Ok(it),
+            Some(_) => Err(format!("{text:?} is a subdomain of a name that {name} does not own")),
+            None => {
+                Err(format!("expected {name} or a name that starts with {name}-, not {text:?}"))
             }
-            Some(_) | None => Ok(()),
         }
     }
 
@@ -246,6 +259,11 @@ impl<'a> Transaction<'a> {
         self.written.extend(self.records.record(T::KIND, key.as_bytes()).cloned());
         Ok(())
     }
+}
+
+/// Returns the patterns of all endpoints that a tenant owns.
+pub(super) fn default_endpoints(tenant: &str) -> [String; 2] {
+    [format!("{tenant}-*"), tenant.into()]
 }
 
 impl Listing {

@@ -198,7 +198,7 @@ impl Worker {
         }
         let subject = grant.map_or("", |grant| &grant.name);
         let is_foreign = self.settings.public_url.is_some()
-            && grant.is_some_and(|grant| grant.is_foreign_subdomain(&endpoint));
+            && holder.as_ref().is_some_and(|it| it.is_foreign_subdomain(&endpoint));
         if is_foreign {
             cause = Cause::Forbidden;
         }
