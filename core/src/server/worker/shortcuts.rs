@@ -83,6 +83,8 @@ impl Worker {
             && self.shortcuts.count_relayed(now, (link, chosen.place))
                 == self.settings.shortcut_requests
             && self.tunnels_of(endpoint) <= EXACT_WEIGHT_MAX
+            && (self.snapshot.registry.tunnel_limits(endpoint.id.tenant_name()))
+                .is_none_or(|limits| limits.tunnels.is_none())
         {
             self.offer_shortcut(chosen.place, first, true);
         }

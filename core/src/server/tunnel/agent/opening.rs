@@ -84,7 +84,13 @@ impl AgentConnection {
         let connection = options.connection_claim(settings, Port::Upstream, self.peer.ip());
         let mut claims = Vec::from_iter(connection.filter(|_| admitted.origin.on_proxy_port));
         claims.extend(settings.quotas.tunnel(&admitted.key.id, subject));
-        if claims.is_empty() && registry.tunnel_limits(admitted.key.id.tenant_name()).is_none() {
+        let limits = registry.tunnel_limits(admitted.key.id.tenant_name());
+        if admitted.shortcut.is_some() && limits.is_some_and(|it| it.tunnels.is_some()) {
+            // The shortcut could take the tunnel that one of the tenant's agents needs.
+            let reply = answer::error_response(Reason::QuotaExceeded, "");
+            let why = (Reason::QuotaExceeded, Cause::QuotaExceeded);
+            return self.postpone(now, &admitted, why, reply);
+        } else if claims.is_empty() && (limits.is_none() || admitted.shortcut.is_some()) {
             return self.register(now, admitted);
         }
         let endpoint = admitted.key.clone();
