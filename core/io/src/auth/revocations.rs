@@ -14,9 +14,10 @@ pub(super) fn check(index: &Index, claims: &Claims, id: &str, now: u64) -> Resul
     let issuer = issuer(claims).unwrap_or_else(RevokedName::no_issuer);
     let issued = issue_time(claims).unwrap_or(0);
     let subject = identifier(claims, "sub")?;
-    for (of, name) in [(Revoked::Token, Some(id)), (Revoked::Subject, subject.as_deref())] {
-        let names = name.map(RevokedName::new).map(|name| [name.with_issuer(&issuer), name]);
-        if names.iter().flatten().any(|name| index.revokes(of, name, issued, now)) {
+    let subjects = subject.iter().flat_map(|it| RevokedName::of_subject(it));
+    let names = [(Revoked::Token, RevokedName::new(id))].into_iter();
+    for (of, name) in names.chain(subjects.map(|name| (Revoked::Subject, name))) {
+        if [name.with_issuer(&issuer), name].iter().any(|it| index.revokes(of, it, issued, now)) {
             return Err(Refusal::Revoked(of));
         }
     }

@@ -178,12 +178,8 @@ impl<'a> Target<'a> {
                 "no such file exists, so the argument was used as a token ID; check the path".into()
             }
             ("token", _) => format!("if you meant a user, run pico revoke subject {subject}"),
-            ("subject", _)
-                if ["*@", "group:", "user:"].iter().any(|it| self.name.starts_with(it)) =>
-            {
-                "entries of an allow list revoke nothing; name one address or subject, or change \
-                 the list"
-                    .into()
+            ("subject", _) if self.name.starts_with("user:") => {
+                "to revoke the user of an allow list, omit user:".into()
             }
             ("subject", Some(_)) => {
                 format!(

@@ -89,6 +89,12 @@ impl Revocation {
         Self { of, name, at, until: if until == STAND_IN { u32::MAX } else { until } }
     }
 
+    /// Returns the revocation in the form that is enforced, in which addresses are in lowercase.
+    pub(crate) fn folded(&self) -> Self {
+        let name = if self.of == Revoked::Subject { self.name.folded() } else { self.name.clone() };
+        Self { name, ..*self }
+    }
+
     /// Returns whether this was decoded from the entry of a revocation that has an issuer.
     pub(crate) const fn is_stand_in(&self) -> bool {
         self.until == STAND_IN
@@ -118,7 +124,8 @@ impl Revocation {
             Revoked::Token => grant.id.as_ref().is_some_and(is),
             // `name` may be truncated, and `subject` holds the ID of a token without a subject.
             Revoked::Subject if self.is_newer(grant) && !grant.name.is_empty() => {
-                grant.subject.as_ref().is_some_and(is) || is(&RevokedName::new(&grant.name))
+                grant.subject.as_ref().is_some_and(is)
+                    || RevokedName::of_subject(&grant.name).any(|it| is(&it))
             }
             Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => false,
         };
@@ -189,6 +196,28 @@ impl RevokedName {
             write!(name, "~~{hash:016x}").expect("writing to a String cannot fail");
         }
         Self(name.into())
+    }
+
+    /// Returns the names under which a subject can be revoked: its own, and that of its lowercase
+    /// form if it is an email address.
+    #[doc(hidden)]
+    pub fn of_subject(text: &str) -> impl Iterator<Item = Self> + use<> {
+        let has_case = text.contains('@') && text.contains(|c: char| c.is_ascii_uppercase());
+        [Self::new(text)].into_iter().chain(has_case.then(|| Self::new(&text.to_ascii_lowercase())))
+    }
+
+    /// Returns the name with an email address in lowercase, unless the address was truncated.
+    pub(crate) fn folded(&self) -> Self {
+        let (name, issuer) = self.split();
+        if !name.contains("~40") || self.is_truncated() {
+            return self.clone();
+        }
+        let folded = Self::new(&self.without_issuer().text().to_ascii_lowercase());
+        issuer.map_or_else(|| folded.clone(), |issuer| folded.join(issuer))
+    }
+
+    pub(crate) fn is_truncated(&self) -> bool {
+        self.split().0.contains("~~")
     }
 
     /// Returns the name that stands for the issuer of tokens without an `iss` claim.

@@ -293,6 +293,10 @@ fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
             "endpoint" => names.push((endpoint, value.parse::<EndpointId>()?.to_string())),
             _ if disconnects => return Err(Reason::InvalidQuery),
             "token" => names.push((Revoked::Token, value)),
+            // The hash that ends a truncated name depends on the letter case.
+            "subject" if value.contains('@') && RevokedName::new(&value).is_truncated() => {
+                names.push((Revoked::Subject, value.to_ascii_lowercase()));
+            }
             "subject" => names.push((Revoked::Subject, value)),
             "issuer" => issuer = Some(value),
             "lasts" if !removes => lasts = value.parse().unwrap_or(0),

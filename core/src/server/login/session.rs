@@ -104,10 +104,10 @@ impl Session {
 
     /// Iterates over the names by which `pico revoke subject` can end the session.
     pub(crate) fn names(&self) -> impl Iterator<Item = RevokedName> {
-        let email = self.user.email.as_deref();
-        let lowercase = email.map(str::to_ascii_lowercase).filter(|it| Some(&**it) != email);
-        let names = [self.user.subject.as_str()].into_iter().chain(email).map(RevokedName::new);
-        names.chain(lowercase.map(|name| RevokedName::new(&name)))
+        [&self.user.subject]
+            .into_iter()
+            .chain(&self.user.email)
+            .flat_map(|it| RevokedName::of_subject(it))
     }
 
     /// Returns whether a revocation in `index` applies to the session at the Unix time `now`.

@@ -6,7 +6,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 use core::ops::Bound;
 
-/// The active and the expired revocations. No operation scans the whole list.
+/// The active and the expired revocations. Only the removal of an address scans the list.
 ///
 /// Expired revocations are kept until their space is needed, so that a briefly wrong clock cannot
 /// make revoked tokens valid again.
@@ -74,10 +74,16 @@ impl List {
         first.1.clone().filter(|first| self.is_expired(first))
     }
 
-    /// Returns all revocations of exactly this kind and name, including expired ones.
+    /// Returns all revocations of this kind and name, including expired ones. The letter case of an
+    /// address does not count.
     pub(super) fn named(&self, of: Revoked, name: &RevokedName) -> Vec<Revocation> {
         let sets = [&self.expired, &self.active].into_iter();
-        sets.flat_map(|set| set.range(Revocation::named(of, name))).cloned().collect()
+        if of == Revoked::Subject && name.text().contains('@') {
+            let folded = name.folded();
+            sets.flatten().filter(|it| it.of == of && it.name.folded() == folded).cloned().collect()
+        } else {
+            sets.flat_map(|set| set.range(Revocation::named(of, name))).cloned().collect()
+        }
     }
 
     /// Returns the requested page of unexpired revocations.

@@ -165,7 +165,7 @@ impl Revocations {
         self.sync_legacy_entry(revocation);
         let has_verifier = !self.token_ports.is_empty() || self.login_issuer.is_some();
         if revocation.of != Revoked::Tunnels && has_verifier {
-            self.changes.push(change(revocation.clone()));
+            self.changes.push(change(revocation.folded()));
         }
     }
 

@@ -6,6 +6,7 @@ use super::list::REVOCATIONS_MAX;
 use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, RevokedName};
 use crate::basics::reason::Reason;
 use crate::basics::wall::Wall;
+use crate::cluster::management::Registry;
 use crate::cluster::records::{self, Kind};
 use crate::interface::host::Port;
 use crate::proxy::answer;
@@ -48,6 +49,11 @@ impl Node {
     /// Makes an operator's change, and responds once it is in effect.
     pub(in crate::server::node) fn edit_revocations(&mut self, request: &Request, mut edit: Edit) {
         if let Edit::Add { revocation, .. } = &mut edit {
+            if let Some(why) = misspelling(revocation, &self.snapshot.registry) {
+                let why =
+                    format!("nothing was revoked: {why}, or name an issuer to keep this spelling");
+                return self.respond(request.id, refusal(Reason::InvalidQuery, &why));
+            }
             *revocation = self.clocks().postdate(revocation);
         }
         let (action, of, name) = match &edit {
@@ -180,6 +186,30 @@ impl Revocations {
             }
         }
     }
+}
+
+/// Returns advice if a revocation without an issuer evidently misses what it is meant to revoke.
+fn misspelling(Revocation { of, name, .. }: &Revocation, objects: &Registry) -> Option<String> {
+    let text = Some(name.text()).filter(|_| of.has_issuer() && name.issuer().is_none())?;
+    if *of == Revoked::Subject && (text.starts_with("*@") || text.starts_with("group:")) {
+        return Some("an entry of an allow list is not a subject; change the list".into());
+    }
+    let is_wrapper = |c: char| c.is_whitespace() || "\"'<>,;“”‘’\u{200b}\u{feff}".contains(c);
+    let last = text.trim_end_matches(is_wrapper).rsplit(['<', ':']).next()?;
+    let plain = last.trim_matches(is_wrapper).trim_end_matches('.');
+    let lowercase = plain.to_ascii_lowercase();
+    let is_id = |key: &str| key.split_once('/').is_some_and(|(_, id)| id == lowercase);
+    let meant = match of {
+        // Identity providers put prefixes such as `system:` in subjects.
+        _ if text.contains(':') && !text.starts_with("mailto:") => return None,
+        Revoked::Subject if objects.tenant(&lowercase).is_some() => &lowercase,
+        Revoked::Token if text != lowercase && objects.credentials.iter().any(|it| is_id(it.0)) => {
+            &lowercase
+        }
+        Revoked::Subject if plain.contains('@') => plain,
+        _ => text.trim_matches(is_wrapper),
+    };
+    (meant != text).then(|| format!("revoke {meant} instead"))
 }
 
 /// Returns an error response with the message `why`.

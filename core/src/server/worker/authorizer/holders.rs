@@ -48,7 +48,7 @@ impl Key {
     }
 
     fn of_token(grant: &Grant) -> impl Iterator<Item = Self> {
-        let subject = (!grant.name.is_empty()).then(|| Self::name(&RevokedName::new(&grant.name)));
+        let subject = RevokedName::of_subject(&grant.name).map(|name| Self::name(&name));
         grant.id.iter().chain(&grant.subject).map(Self::name).chain(subject)
     }
 }

@@ -66,8 +66,8 @@ impl Authorizer {
         conns: &'a Connections,
         revocation: &Revocation,
     ) -> impl Iterator<Item = &'a AgentConnection> {
-        let extended = self.postdated.extend(revocation);
-        let agents = self.holders.find(revocation).into_iter().filter_map(|conn| conns.agent(conn));
+        let extended = self.postdated.extend(&revocation.folded());
+        let agents = self.holders.find(&extended).into_iter().filter_map(|conn| conns.agent(conn));
         agents.filter(move |agent| agent.is_revoked_by(&extended))
     }
 }
