@@ -202,6 +202,7 @@ pub mod invite {
 pub mod revocations {
     pub use crate::access::auth::index::{CLOCK_SKEW, Change, Index, Update};
     pub use crate::access::auth::jwt::contains_jwt;
+    pub use crate::access::auth::revocation::PERMANENT;
     pub use crate::server::node::revocations::list::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
 }
 

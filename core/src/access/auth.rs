@@ -9,7 +9,7 @@ pub(crate) mod index;
 pub(crate) mod invite;
 pub(crate) mod jwt;
 pub(crate) mod principal;
-mod revocation;
+pub(crate) mod revocation;
 
 pub use crate::protocols::bearer::{TOKEN_MAX, Token};
 pub use revocation::{Revocation, Revoked, RevokedName};

@@ -5,7 +5,7 @@ use super::cert::quoted;
 use super::option;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
-use pico_core::internal::revocations::{CLOCK_SKEW, contains_jwt};
+use pico_core::internal::revocations::{CLOCK_SKEW, PERMANENT, contains_jwt};
 use pico_io::admin::json::{Endpoint, Revocation};
 use pico_io::admin::receipt::{Ended, Extent, Removed};
 use pico_io::auth::{self, Claims, token};
@@ -25,7 +25,7 @@ use std::time::Duration;
 
 pub(super) fn command() -> Command {
     let help =
-        "How long to keep the revocation; must outlast the affected tokens [default: 10 years]";
+        "Lift the revocation after this time, which makes its tokens valid again [default: never]";
     let lasts = option(LASTS, "DURATION", help).value_parser(long_duration);
     let revoke = subcommands([
         "Revoke one token",
@@ -237,7 +237,9 @@ fn token_file(argument: &str) -> Option<&Path> {
 
 fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Result<(), Failure> {
     let mut path = target.path();
-    if let Some(lasts) = asked.or(target.remaining().filter(|remaining| *remaining > TEN_YEARS)) {
+    if let Some(lasts) =
+        asked.or(target.remaining().filter(|remaining| *remaining > PERMANENT.into()))
+    {
         let _ = write!(path, "&lasts={lasts}");
     }
     let sent = Clock::unix_now();
@@ -259,9 +261,14 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
         None => "the connections that used the revoked tokens".into(),
     };
     let until = Clock::utc(revocation.until.into()).unwrap_or_default();
+    let expires = if revocation.until.saturating_sub(revocation.at) >= PERMANENT {
+        "never".into()
+    } else {
+        format!("{until}; a token that outlasts the revocation becomes valid again")
+    };
     log::write_stdout(&format!(
         "Revoked: {}.\nClosed: {closed}; other nodes apply the revocation within a second or two.\n\
-         Expires: {until}; a token that outlasts the revocation becomes valid again.\n",
+         Expires: {expires}.\n",
         describe(&revocation)
     ))?;
     if tunnels == Some(0) && target.claims.is_none() {
@@ -357,8 +364,6 @@ const NAME: &str = "name";
 const LASTS: &str = "lasts";
 const ISSUER: &str = "issuer";
 const REMOVE: &str = "remove";
-/// A lower bound of the default retention of a revocation, in seconds.
-const TEN_YEARS: u64 = 10 * 365 * 24 * 60 * 60;
 
 const HELP: &str = "\
 All nodes apply a revocation within a second or two and close the connections that used a revoked

@@ -89,6 +89,12 @@ impl Revocation {
         Self { of, name, at, until: if until == STAND_IN { u32::MAX } else { until } }
     }
 
+    /// Returns when the revocation stops applying, in Unix seconds. One of ten years or more is
+    /// permanent, so that no wrong clock can lift it.
+    pub(crate) fn lapses_at(&self) -> u64 {
+        if self.until.saturating_sub(self.at) >= PERMANENT { u64::MAX } else { self.until.into() }
+    }
+
     /// Returns the revocation in the form that is enforced, in which addresses are in lowercase.
     pub(crate) fn folded(&self) -> Self {
         let name = if self.of == Revoked::Subject { self.name.folded() } else { self.name.clone() };
@@ -276,6 +282,8 @@ const PREFIX: &str = "~.";
 const ISSUER: char = '@';
 /// The expiry time that marks an entry as a stand-in. Older nodes republish it unchanged.
 const STAND_IN: u32 = u32::MAX - 1;
+/// The duration from which a revocation is permanent, in seconds.
+pub const PERMANENT: u32 = 10 * 365 * 24 * 60 * 60;
 /// The maximum length of an encoded name. Revocations are gossiped as endpoint IDs, so the whole
 /// entry must fit in an ID's 128 bytes.
 const BYTES_MAX: usize = 128 - (PREFIX.len() + 2 + 9 + 9);

@@ -463,7 +463,6 @@ impl Machine for Node {
             return;
         }
         if let Input::Wall(wall) = input {
-            self.send_to_revocations(RevocationsInput::Wall(wall));
             self.traffic.align(now, wall);
             let before = self.records.wall();
             self.send_to_records(records::Input::Wall(wall));
@@ -473,6 +472,8 @@ impl Machine for Node {
                 let clocks = Clocks::new(now, &self.settings.node_id, Some(gossip));
                 self.skew_log.update(now, &clocks, &mut self.events);
             }
+            let unix = wall.as_unix().saturating_add_signed(self.clocks().correction());
+            self.send_to_revocations(RevocationsInput::Time(unix));
         } else if let Input::Letter(message) = input {
             let Message::Node(message) = message else { return message.misaddressed() };
             self.receive(now, message);

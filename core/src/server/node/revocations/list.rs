@@ -1,5 +1,6 @@
 //! The list of revocations that a node enforces.
 
+use crate::access::auth::index::{Change, Index};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::server::status::{Listing, Paging, listing};
 use alloc::collections::BTreeSet;
@@ -8,12 +9,12 @@ use core::ops::Bound;
 
 /// The active and the expired revocations. Only the removal of an address scans the list.
 ///
-/// Expired revocations are kept until their space is needed, so that a briefly wrong clock cannot
-/// make revoked tokens valid again.
+/// Expired revocations are kept until their space is needed, so that they apply again once a wrong
+/// clock is corrected.
 #[derive(Debug, Default)]
 pub(super) struct List {
-    active: BTreeSet<Revocation>,
-    expired: BTreeSet<Revocation>,
+    pub(super) active: Index,
+    expired: Index,
     /// All revocations, by expiry time. The revocation is always `Some`. `None` serves as the bound
     /// of a range.
     by_expiry: BTreeSet<(u64, Option<Revocation>)>,
@@ -24,7 +25,7 @@ pub(super) struct List {
 impl List {
     /// Returns the number of unexpired revocations.
     pub(super) fn len(&self) -> usize {
-        self.active.len()
+        self.active.all().len()
     }
 
     /// Returns the wall-clock time, in Unix seconds.
@@ -33,11 +34,11 @@ impl List {
     }
 
     pub(super) fn is_expired(&self, revocation: &Revocation) -> bool {
-        u64::from(revocation.until) <= self.now
+        revocation.lapses_at() <= self.now
     }
 
     pub(super) fn contains(&self, revocation: &Revocation) -> bool {
-        self.active.contains(revocation)
+        self.active.all().contains(revocation)
     }
 
     /// Sets the wall-clock time. Returns the revocations that have expired as a result or, if the
@@ -46,26 +47,26 @@ impl List {
         let before = core::mem::replace(&mut self.now, now);
         let range = (before.min(now) + 1, None)..(before.max(now) + 1, None);
         let moved: Vec<_> = self.by_expiry.range(range).filter_map(|one| one.1.clone()).collect();
-        let (from, to) = if before < now {
-            (&mut self.active, &mut self.expired)
-        } else {
-            (&mut self.expired, &mut self.active)
-        };
-        to.extend(moved.iter().filter_map(|one| from.take(one)));
+        for revocation in &moved {
+            self.remove(revocation);
+            self.insert(revocation);
+        }
         moved
     }
 
-    /// Adds a revocation. Returns `false` if it has expired or is already in the list.
+    /// Adds a revocation, which may have expired. Returns `false` if it is already in the list.
     pub(super) fn insert(&mut self, revocation: &Revocation) -> bool {
-        !self.is_expired(revocation)
-            && self.active.insert(revocation.clone())
-            && self.by_expiry.insert((revocation.until.into(), Some(revocation.clone())))
+        let set = if self.is_expired(revocation) { &mut self.expired } else { &mut self.active };
+        set.apply(&Change::Add(revocation.clone()));
+        self.by_expiry.insert((revocation.lapses_at(), Some(revocation.clone())))
     }
 
     /// Removes a revocation. Returns `false` if it is not in the list.
     pub(super) fn remove(&mut self, revocation: &Revocation) -> bool {
-        self.by_expiry.remove(&(revocation.until.into(), Some(revocation.clone())));
-        self.active.remove(revocation) || self.expired.remove(revocation)
+        let change = Change::Remove(revocation.clone());
+        self.active.apply(&change);
+        self.expired.apply(&change);
+        self.by_expiry.remove(&(revocation.lapses_at(), Some(revocation.clone())))
     }
 
     /// Returns the revocation that expired first, if the list is over its limit.
@@ -77,7 +78,7 @@ impl List {
     /// Returns all revocations of this kind and name, including expired ones. The letter case of an
     /// address does not count.
     pub(super) fn named(&self, of: Revoked, name: &RevokedName) -> Vec<Revocation> {
-        let sets = [&self.expired, &self.active].into_iter();
+        let sets = [self.expired.all(), self.active.all()].into_iter();
         if of == Revoked::Subject && name.text().contains('@') {
             let folded = name.folded();
             sets.flatten().filter(|it| it.of == of && it.name.folded() == folded).cloned().collect()
@@ -90,7 +91,7 @@ impl List {
     pub(super) fn page(&self, paging: &Paging) -> Listing<Revocation> {
         let after = paging.after.as_deref().and_then(|key| Revocation::from_key(key.as_bytes()));
         let from = after.map_or(Bound::Unbounded, Bound::Excluded);
-        let rest = self.active.range((from, Bound::Unbounded));
+        let rest = self.active.all().range((from, Bound::Unbounded));
         listing(self.len(), rest.cloned(), paging.limit, Revocation::key)
     }
 }

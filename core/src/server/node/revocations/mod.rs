@@ -46,8 +46,8 @@ pub(super) struct Revocations {
 /// An input to [`Revocations`].
 #[derive(Debug)]
 pub(super) enum Input {
-    /// The wall-clock time, by which revocations expire.
-    Wall(Wall),
+    /// The time of most nodes, in Unix seconds, by which revocations expire.
+    Time(u64),
     /// A record has changed, possibly during the node's initial sync.
     Record { record: Record, is_joining: bool },
     /// A revocation from an older node, from the revocations file, or from a worker that has
@@ -80,9 +80,9 @@ impl Revocations {
     /// Handles an input. The parent must then pass back the records that have changed.
     pub(super) fn handle(&mut self, input: Input, records: &mut records::Machine) {
         match input {
-            Input::Wall(wall) => {
-                for revocation in self.list.set_time(wall.as_unix()) {
-                    self.sync_legacy_entry(&revocation);
+            Input::Time(unix) => {
+                for revocation in self.list.set_time(unix) {
+                    self.publish(&revocation);
                 }
             }
             Input::Record { record, is_joining } => match Revocation::from_key(&record.key) {
@@ -90,7 +90,11 @@ impl Revocations {
                 Some(revocation) => self.lift(&revocation),
                 None => {}
             },
-            Input::Import(revocation) => self.import(&revocation, records),
+            Input::Import(revocation) => {
+                let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
+                // Ignore a full list here: the node that received the request reports it.
+                _ = records.import(Kind::REVOCATION, key.as_bytes(), &[], expires);
+            }
             Input::Issuers(issuers) => self.trusted_issuers = issuers,
         }
     }
@@ -121,27 +125,18 @@ impl Revocations {
         self.list.page(paging)
     }
 
-    fn import(&self, revocation: &Revocation, records: &mut records::Machine) {
-        if !self.list.is_expired(revocation) {
-            let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
-            // Ignore a full list here: the node that received the operator's request reports it.
-            _ = records.import(Kind::REVOCATION, key.as_bytes(), &[], expires);
-        }
-    }
-
     fn enforce(&mut self, revocation: &Revocation, is_joining: bool) {
         if !self.list.insert(revocation) {
             return;
         }
-        self.publish(revocation, Change::Add);
+        self.publish(revocation);
         if let Some(expired) = self.list.surplus() {
             self.list.remove(&expired);
-            self.publish(&expired, Change::Remove);
         }
         self.warn_if_nearly_full();
         // A node that is still joining the cluster has nothing to close: all its connections were
         // opened after the revocation was issued.
-        if is_joining {
+        if is_joining || !self.list.contains(revocation) {
             return;
         }
         let (what, name) = (revocation.of.word(), revocation.name.text());
@@ -153,26 +148,23 @@ impl Revocations {
 
     fn lift(&mut self, revocation: &Revocation) {
         if self.list.remove(revocation) {
-            self.publish(revocation, Change::Remove);
+            self.publish(revocation);
             let (what, name) = (revocation.of.word(), revocation.name.text());
             self.actions.push_back(Action::Event(Event::RevocationRemoved { what, name }));
         }
     }
 
-    /// Passes a change of the list to older nodes and to the verifier. There is no verifier if no
-    /// port requires tokens and the node has no login.
-    fn publish(&mut self, revocation: &Revocation, change: fn(Revocation) -> Change) {
-        self.sync_legacy_entry(revocation);
+    /// Tells older nodes and the verifier whether a revocation is active. There is no verifier if
+    /// no port requires tokens and the node has no login.
+    fn publish(&mut self, revocation: &Revocation) {
+        let is_active = self.list.contains(revocation);
+        self.actions
+            .extend(self.legacy.set(revocation, is_active).into_iter().map(Action::Advertise));
         let has_verifier = !self.token_ports.is_empty() || self.login_issuer.is_some();
         if revocation.of != Revoked::Tunnels && has_verifier {
+            let change = if is_active { Change::Add } else { Change::Remove };
             self.changes.push(change(revocation.folded()));
         }
-    }
-
-    /// Publishes a revocation for older nodes if it is active, and withdraws it otherwise.
-    fn sync_legacy_entry(&mut self, revocation: &Revocation) {
-        let entries = self.legacy.set(revocation, self.list.contains(revocation));
-        self.actions.extend(entries.into_iter().map(Action::Advertise));
     }
 
     fn warn_if_nearly_full(&mut self) {
