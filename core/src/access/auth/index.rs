@@ -42,10 +42,11 @@ impl Index {
         &self.0
     }
 
-    /// Returns whether the set has a revocation of this kind.
-    pub(crate) fn has_any(&self, of: Revoked) -> bool {
-        let first = Revocation { of, name: RevokedName::new(""), at: 0, until: 0 };
-        !self.0.is_empty() && self.0.range(first..).next().is_some_and(|it| it.of == of)
+    /// Iterates over the names of the revoked endpoints that start with `prefix`.
+    pub(crate) fn endpoints_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &RevokedName> {
+        let first = Revocation::lasting(Revoked::Endpoint, RevokedName::new(prefix), 0, 0);
+        let rest = self.0.range(first..).take_while(|it| it.of == Revoked::Endpoint);
+        rest.map(|it| &it.name).take_while(move |name| name.split().0.starts_with(prefix))
     }
 
     /// Returns whether a revocation of exactly this kind and name applies to a token that was
@@ -67,8 +68,12 @@ impl From<BTreeSet<Revocation>> for Index {
 pub(crate) const fn earliest_issue(issued: u64, now: u64) -> u64 {
     // An issue time in the future proves that the issuer's clock is ahead, but not by how much.
     // Assume the earliest possible time, which fails closed.
-    let is_ahead = issued > now.saturating_add(ROUNDING);
-    if is_ahead { issued.saturating_sub(CLOCK_SKEW) } else { issued }
+    match issued.saturating_sub(now) {
+        0..=ROUNDING => issued,
+        // The time is 0 until the driver has reported it.
+        ahead if ahead <= CLOCK_SKEW || now == 0 => issued.saturating_sub(CLOCK_SKEW),
+        _ => 0,
+    }
 }
 
 /// The largest tolerated difference between the clocks of an issuer and a node, in seconds.
@@ -91,6 +96,7 @@ mod tests {
             (1_001, 1_001, false),
             (1_030, 1_000, true),
             (1_070, 1_040, false),
+            (9_000, 1_040, true),
         ] {
             assert_eq!(index.revokes(Revoked::Subject, &name, issued, now), revoked, "{issued}");
         }

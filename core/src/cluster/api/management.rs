@@ -39,6 +39,7 @@ pub struct Credential {
     pub endpoints: Vec<String>,
     pub expires: Option<u64>,
     pub last_used: Option<u64>,
+    pub revoked: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]

@@ -5,7 +5,7 @@ use super::token::{self, Claims, ISSUER};
 use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
 use crate::access::auth::index::{Index, earliest_issue};
 use crate::access::auth::principal::{Principal, Role};
-use crate::access::auth::{EndpointPattern, Grant, Revoked, RevokedName};
+use crate::access::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use crate::basics::port::Port;
 use crate::basics::reason::Reason;
 use alloc::string::String;
@@ -74,10 +74,7 @@ impl CredentialCheck<'_> {
         if !bool::from(token::hash(token).as_bytes().ct_eq(credential.hash.as_bytes())) {
             return Err(CredentialError::Unknown);
         }
-        let issued = issued.min(credential.issued);
-        if self.revokes(Revoked::Token, &id, issued)
-            || self.revokes(Revoked::Subject, &tenant, issued)
-        {
+        if is_revoked(self.revocations, &tenant, &id, issued.min(credential.issued), self.now) {
             Err(CredentialError::Revoked)
         } else if credential.expires.is_some_and(|at| at <= self.now) && !self.again {
             Err(CredentialError::Expired)
@@ -88,12 +85,6 @@ impl CredentialCheck<'_> {
         } else {
             Ok(Principal { role: Role::Tenant, grant: self.grant(tenant, &id, credential) })
         }
-    }
-
-    fn revokes(&self, of: Revoked, name: &str, issued: u64) -> bool {
-        let plain = RevokedName::new(name);
-        let names = [with_issuer(name), plain.with_issuer(&RevokedName::no_issuer()), plain];
-        names.iter().any(|name| self.revocations.revokes(of, name, issued, self.now))
     }
 
     fn grant(&self, tenant: String, id: &str, credential: &ActiveCredential) -> Grant {
@@ -124,6 +115,31 @@ impl CredentialError {
             Reason::Unauthenticated
         }
     }
+}
+
+/// Returns whether a credential's token, or its tenant as a subject, is revoked.
+pub(crate) fn is_revoked(index: &Index, tenant: &str, id: &str, issued: u64, now: u64) -> bool {
+    [(Revoked::Token, id), (Revoked::Subject, tenant)].into_iter().any(|(of, name)| {
+        let plain = RevokedName::new(name);
+        let names = [with_issuer(name), plain.with_issuer(&RevokedName::no_issuer()), plain];
+        names.iter().any(|name| index.revokes(of, name, issued, now))
+    })
+}
+
+/// Returns whether the revocation of a subject or an endpoint applies to the credential with this
+/// key, apart from their times.
+pub(crate) fn is_named_by(
+    revocation: &Revocation,
+    key: &str,
+    credential: &ActiveCredential,
+) -> bool {
+    let tenant = key.split('/').next().unwrap_or_default();
+    let grant =
+        Grant { subject: Some(with_issuer(tenant)), name: tenant.into(), ..Grant::default() };
+    let is_covered = |id| credential.endpoints.iter().any(|it| it.fits(&id));
+    revocation.revokes_token(&grant)
+        || revocation.of == Revoked::Endpoint
+            && revocation.name.text().parse().is_ok_and(is_covered)
 }
 
 /// Returns what remains of a verified token's grant with the current objects.

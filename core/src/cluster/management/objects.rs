@@ -51,7 +51,8 @@ pub struct Credential {
     pub endpoints: Vec<String>,
     /// When the token expires, in Unix seconds.
     pub expires: Option<u64>,
-    /// If a tenant created this credential, the issue time of the credential that it used.
+    /// The issue time, if it precedes the time of creation: that of the credential with which a
+    /// tenant created this one, or that of a revocation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub issued: Option<u64>,
     /// Free text.
@@ -117,7 +118,8 @@ impl Object for Credential {
     const NAME: &str = "credential";
 
     fn intersect(later: Option<Self>, earlier: Option<Self>) -> Option<Self> {
-        earlier.and(later)
+        let (later, earlier) = later.zip(earlier)?;
+        Some(Self { issued: later.issued.into_iter().chain(earlier.issued).min(), ..later })
     }
 }
 

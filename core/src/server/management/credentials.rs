@@ -2,9 +2,12 @@
 
 use super::transaction::{common, default_endpoints};
 use super::{Body, Error, Output, Transaction, last_use, tenants};
+use crate::access::auth::{EndpointPattern, Revoked};
 use crate::basics::seed::{fnv1a, splitmix64};
 use crate::cluster::api::management as api;
-use crate::cluster::management::{Credential, Entry, Object as _, Scope, credential_prefix, token};
+use crate::cluster::management::{
+    Credential, Entry, Object as _, Scope, credential_prefix, grants, token,
+};
 use crate::cluster::records::{Kind, NEVER};
 use crate::interface::host::Port;
 use alloc::format;
@@ -182,13 +185,27 @@ fn view(
     entry: Entry<Credential>,
 ) -> Result<api::Credential, Error> {
     let (mut common, (tenant, id)) = (common(&entry), key.split_once('/').unwrap_or_default());
-    let Credential { scope, endpoints, expires, description, .. } =
+    let created = entry.created;
+    let Credential { scope, endpoints, expires, description, issued, .. } =
         entry.object.ok_or_else(|| missing(key))?;
     let foreign = endpoints.iter().filter_map(|it| tx.within_tenant(tenant, it).err());
     common.warnings.extend(foreign.map(|why| why + ", so the credential does not allow it"));
+    let (index, issued, now) = (tx.node.revocations, issued.unwrap_or(created), tx.request.unix);
+    let revoked = grants::is_revoked(index, tenant, id, issued, now);
+    common.warnings.extend(revoked.then(|| REVOKED.into()));
+    for name in index.endpoints_with_prefix(tenant) {
+        let is_allowed =
+            |id| endpoints.iter().flat_map(|it| EndpointPattern::parse(it)).any(|it| it.fits(&id));
+        if name.text().parse().is_ok_and(is_allowed)
+            && index.revokes(Revoked::Endpoint, name, issued, now)
+        {
+            common.warnings.push(format!("this credential is revoked for {}", name.text()));
+        }
+    }
+    common.warnings.dedup();
     let nodes = (tx.node.settings.boot, tx.node.peers);
     let last_used = last_use::read(tx.records, key, nodes, tx.request.unix);
-    let rest = api::Credential { last_used, ..api::Credential::default() };
+    let rest = api::Credential { last_used, revoked, ..api::Credential::default() };
     let (id, tenant) = (id.into(), tenant.into());
     Ok(api::Credential { id, tenant, description, scope, endpoints, expires, common, ..rest })
 }
@@ -196,6 +213,8 @@ fn view(
 const OPEN_PORT: &str = "the upstream port requires no tokens, so anybody can register this \
     tenant's endpoints, and deleting the credential closes no tunnel; set upstream.auth.keys-file";
 const SHORTENED: &str = "this credential expires together with the credential that created it";
+const REVOKED: &str =
+    "this credential is revoked; the operator can see why with pico status revocations";
 const ID_BYTES: usize = 16;
 /// The maximum number of patterns, with which a token still fits into an invite.
 const ENDPOINTS_MAX: usize = 16;

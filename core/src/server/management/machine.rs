@@ -2,13 +2,16 @@
 
 use super::peers::Peers;
 use super::{Command, Error, Output, Transaction, audit};
+use crate::access::auth::{self, Revocation};
 use crate::basics::id::Boot;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
 use crate::cluster::management::token::InviteWriter;
-use crate::cluster::management::{Index, Registry};
-use crate::cluster::records::{self, Record};
+use crate::cluster::management::{
+    Credential, Entry, Index, Registry, credential_prefix, grants, owner,
+};
+use crate::cluster::records::{self, Kind, Record};
 use crate::interface::event::Event;
 use crate::interface::host::Port;
 use crate::routing;
@@ -20,6 +23,7 @@ use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
 use alloc::collections::VecDeque;
 use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
@@ -50,6 +54,7 @@ pub(in crate::server) struct Surroundings<'a> {
     pub(in crate::server) settings: &'a Settings,
     pub(in crate::server) snapshot: &'a Snapshot,
     pub(in crate::server) peers: &'a routing::Peers,
+    pub(in crate::server) revocations: &'a auth::index::Index,
     pub(in crate::server) is_joining: bool,
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::server) is_isolated: bool,
@@ -163,6 +168,32 @@ impl Management {
         let event = Event::Changed { role, actor, token_id, action, object, fields };
         self.actions.push_back(Action::Event(event));
         record
+    }
+
+    /// Moves the issue time of each credential that `revocation` names back to the revocation's
+    /// time, if a wrong clock has dated the credential later. Returns the written records.
+    pub(in crate::server) fn backdate(
+        &self,
+        revocation: &Revocation,
+        records: &mut records::Machine,
+    ) -> Vec<Record> {
+        let (name, at) = (revocation.name.without_issuer().text(), u64::from(revocation.at));
+        let all = records.with_prefix(Kind::CREDENTIAL, credential_prefix(owner(&name)), "");
+        let is_missed = |key: &&str| {
+            let credential = self.registry().credentials.get(key).filter(|it| it.issued > at);
+            credential.is_some_and(|it| grants::is_named_by(revocation, key, it))
+        };
+        let keys: Vec<String> =
+            all.map(Record::key_text).filter(is_missed).map(Into::into).collect();
+        let write = |key: String| {
+            let mut entry = Entry::<Credential>::read(records, &key);
+            entry.object.as_mut()?.issued = Some(at);
+            entry.seen.advance(self.writer);
+            let expires = records.record(Kind::CREDENTIAL, key.as_bytes())?.expires;
+            records.put(Kind::CREDENTIAL, key.as_bytes(), &entry.encode(), expires).ok()?;
+            records.record(Kind::CREDENTIAL, key.as_bytes()).cloned()
+        };
+        keys.into_iter().filter_map(write).collect()
     }
 
     /// Applies the record of an object that has changed.

@@ -28,6 +28,7 @@ impl Node {
             settings: &self.settings,
             snapshot: &self.snapshot,
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
+            revocations: self.revocations.active(),
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             is_isolated,
             is_usage_full: self.ledger.is_full(),

@@ -11,7 +11,7 @@ const timeOrNever = (seconds) => (seconds ? relativeTime(seconds * 1000) : "Neve
 
 const CREDENTIAL_COLUMNS = [
   { label: "Credential", cell: (one) => [h("code", {}, one.id), detail(one.description)] },
-  { label: "Scope", cell: (one) => one.scope },
+  { label: "Scope", cell: (one) => (one.revoked ? h("span", { class: "bad" }, `${one.scope} (revoked)`) : one.scope) },
   { label: "Endpoints", cell: (one) => commaList(one.endpoints) },
   { label: "Created", cell: (one) => timeOrNever(one.created) },
   { label: "Expires", cell: ({ expires }) => h("span", { class: expires && expires * 1000 < now() && "bad" }, timeOrNever(expires)) },

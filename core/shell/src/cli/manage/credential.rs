@@ -106,9 +106,10 @@ impl Row for Credential {
     const OPTIONAL: &[&str] = &["CREATED", "ENDPOINTS", "EXPIRES"];
 
     fn cells(&self) -> Vec<String> {
+        let scope = if self.scope == Scope::Manage { "manage" } else { "connect" };
         vec![
             self.id.clone(),
-            if self.scope == Scope::Manage { "manage" } else { "connect" }.into(),
+            [scope, if self.revoked { " (revoked)" } else { "" }].concat(),
             self.endpoints.join(", "),
             time(self.common.created),
             time(self.expires),

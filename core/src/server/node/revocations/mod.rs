@@ -8,7 +8,7 @@ mod requests;
 pub use requests::Edit;
 pub(super) use requests::Requested;
 
-use crate::access::auth::index::{Change, Update};
+use crate::access::auth::index::{Change, Index, Update};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::wall::Wall;
 use crate::cluster::records::{self, Kind, Record};
@@ -118,6 +118,11 @@ impl Revocations {
     /// Returns the number of unexpired revocations.
     pub(super) fn len(&self) -> usize {
         self.list.len()
+    }
+
+    /// Returns the unexpired revocations, with addresses as they were typed.
+    pub(super) const fn active(&self) -> &Index {
+        &self.list.active
     }
 
     /// Returns the requested page of unexpired revocations.

@@ -71,7 +71,10 @@ impl Node {
                 let record = |it: &Revocation| {
                     self.records.record(Kind::REVOCATION, it.key().as_bytes()).cloned()
                 };
-                let written = changed.iter().filter_map(record).collect();
+                let mut written: Vec<_> = changed.iter().filter_map(record).collect();
+                if let (Requested::Add(added, _), Some(objects)) = (&requested, &self.management) {
+                    written.extend(objects.backdate(added, &mut self.records));
+                }
                 self.await_effect(request, Outcome::Revocation(requested), written);
             }
             Err(response) => self.respond(request.id, response),

@@ -16,7 +16,7 @@ use crate::server::worker::connections::Connections;
 impl Authorizer {
     /// Withdraws from `access` those of the connection's endpoints that have been revoked.
     pub(super) fn without_revoked(&self, now: u64, of: &dyn Connection, access: Access) -> Access {
-        if !self.revoked.has_any(Revoked::Endpoint) {
+        if self.revoked.endpoints_with_prefix("").next().is_none() {
             return access;
         }
         let mut endpoints = of.token_endpoints();
