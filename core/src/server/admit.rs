@@ -120,14 +120,8 @@ impl Admission {
         fields: &Fields,
         known: Option<&Token>,
     ) -> Result<Option<Token>, Reason> {
-        if !self.settings.tokens.contains(&port) {
-            return Ok(None);
-        }
-        let own = if port == Port::Proxy { Token::find(fields, TOKEN_FIELD) } else { None };
-        let text = own.or_else(|| Token::find(fields, "authorization"));
-        let text = text.unwrap_or(Err(Reason::Unauthenticated))?;
-        let known = known.filter(|known| known.as_bytes() == text);
-        Ok(Some(known.cloned().unwrap_or_else(|| Token::new(text))))
+        let is_required = self.settings.tokens.contains(&port);
+        is_required.then(|| find_token(port, fields, known)).transpose()
     }
 
     /// Validates another node's request to open a link. Returns the response that accepts the link.
@@ -187,6 +181,14 @@ impl Admission {
     fn is_standalone(&self) -> bool {
         self.settings.boot == Boot(0)
     }
+}
+
+fn find_token(port: Port, fields: &Fields, known: Option<&Token>) -> Result<Token, Reason> {
+    let own = if port == Port::Proxy { Token::find(fields, TOKEN_FIELD) } else { None };
+    let text = own.or_else(|| Token::find(fields, "authorization"));
+    let text = text.unwrap_or(Err(Reason::Unauthenticated))?;
+    let known = known.filter(|known| known.as_bytes() == text);
+    Ok(known.cloned().unwrap_or_else(|| Token::new(text)))
 }
 
 /// Returns the endpoint of a call forwarded by another node. The endpoint header must appear

@@ -100,7 +100,7 @@ impl AuthPort {
 
     /// Creates a port that accepts tokens signed with `keys` and reads no files.
     pub fn ready(name: &'static str, port: Port, keys: &Ring) -> Arc<Self> {
-        let own = Some((KeySet::own(keys), token::audience(name)));
+        let own = Some((KeySet::own(keys).into(), token::audience(name)));
         let policy = Reloaded::fixed(Arc::new(Policy { own, ..Policy::default() }));
         Arc::new(Self { name, port, policy, files: Files::default(), last_poll: Arc::default() })
     }
@@ -226,7 +226,7 @@ impl Files {
             match read_reloadable(file).and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {
                     let keys: Ring = keys.into_iter().collect();
-                    policy.own = Some((KeySet::own(&keys), token::audience(name)));
+                    policy.own = Some((KeySet::own(&keys).into(), token::audience(name)));
                 }
                 Err(why) => wrong.push(format!("keys-file: {why}")),
             }

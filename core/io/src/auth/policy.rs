@@ -22,7 +22,7 @@ use std::time::Duration;
 pub(crate) struct Policy {
     /// The keys that sign the cluster's own tokens, and the audience (`aud`) that such tokens must
     /// have.
-    pub(super) own: Option<(KeySet, String)>,
+    pub(super) own: Option<(Arc<KeySet>, String)>,
     pub(super) rules: Rules,
     /// The reloadable key sources that the rules use.
     pub(super) sources: Vec<Arc<Source>>,
@@ -149,6 +149,13 @@ fn describe_revocation(of: Revoked) -> &'static str {
 }
 
 impl Policy {
+    /// Returns the policy that accepts only client tokens, signed with this policy's own keys.
+    pub(super) fn for_clients(&self) -> Self {
+        let own =
+            self.own.as_ref().map(|(keys, _)| (Arc::clone(keys), token::audience("proxy")));
+        Self { own, ..Self::default() }
+    }
+
     /// Verifies a token and returns what it allows, apart from revoked endpoints.
     pub(super) fn verify(
         &self,

@@ -174,8 +174,11 @@ impl Verifier {
             let check = CredentialCheck { registry, revocations, port, now, again };
             return check.verify(token.as_bytes()).map_err(Refusal::Credential);
         }
-        let port = self.ports.iter().find(|it| it.port == port).ok_or(Refusal::Unknown)?;
-        port.policy.get().verify(&token, Occasion { now, again }, revocations)
+        let policy = |port| Some(self.ports.iter().find(|it| it.port == port)?.policy.get());
+        // A token reaches a proxy port that requires none only in place of a login.
+        let for_login = || Some(policy(Port::Upstream)?.for_clients().into());
+        let policy = policy(port).or_else(|| (port == Port::Proxy).then(for_login)?);
+        policy.ok_or(Refusal::Unknown)?.verify(&token, Occasion { now, again }, revocations)
     }
 
     fn answer(&mut self, request: VerifyRequest, found: Result<Principal, Refusal>) {

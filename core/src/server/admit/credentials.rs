@@ -1,6 +1,6 @@
 //! Extracts the credentials that a client must present for an endpoint (`spec/access.md`).
 
-use super::{Admission, Refusal, TOKEN_FIELD};
+use super::{Admission, Refusal, TOKEN_FIELD, find_token};
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_overrides;
@@ -120,9 +120,10 @@ impl Admission {
                 Lookup::Check(check) => Ok(Credentials::Password(check)),
                 Lookup::Rejected => Err(Refusal::ByRule(basic_challenge(endpoint.as_str()))),
             },
-            // A port that requires no tokens cannot verify any.
             Authentication::Login(_) => {
-                Ok(match self.token(Port::Proxy, fields, known).ok().flatten() {
+                // The verifier has the keys of the upstream port if the proxy port has none.
+                let can_verify = self.settings.tokens.iter().any(|port| *port != Port::Admin);
+                Ok(match find_token(Port::Proxy, fields, known).ok().filter(|_| can_verify) {
                     Some(token) if fields.get(TOKEN_FIELD).is_some() => Credentials::Token(token),
                     token => Credentials::Login(token),
                 })

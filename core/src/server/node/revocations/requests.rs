@@ -132,8 +132,9 @@ impl Node {
                     let own = [RevokedName::no_issuer(), RevokedName::new(CREDENTIAL_ISSUER)];
                     !own.iter().chain(trusted_issuers).chain(login_issuer).any(|it| *it == issuer)
                 });
-                if login_issuer.is_some() && revocation.of != Revoked::Token {
-                    // The revocation ends sessions, even if the proxy port requires no tokens.
+                let has_keys = token_ports.contains(&Port::Upstream);
+                if login_issuer.is_some() && (revocation.of != Revoked::Token || has_keys) {
+                    // Logins accept sessions and tokens, even if the proxy port requires no tokens.
                     receipt.open_ports.retain(|port| *port != Port::Proxy);
                 }
                 receipt.added = Some(revocation.clone());
