@@ -151,8 +151,7 @@ fn describe_revocation(of: Revoked) -> &'static str {
 impl Policy {
     /// Returns the policy that accepts only client tokens, signed with this policy's own keys.
     pub(super) fn for_clients(&self) -> Self {
-        let own =
-            self.own.as_ref().map(|(keys, _)| (Arc::clone(keys), token::audience("proxy")));
+        let own = self.own.as_ref().map(|(keys, _)| (Arc::clone(keys), token::audience("proxy")));
         Self { own, ..Self::default() }
     }
 

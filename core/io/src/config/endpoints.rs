@@ -76,9 +76,15 @@ impl EndpointsFile {
         self.parsed.get().with_users(&lock(&self.users))
     }
 
-    /// Returns the warnings about the current rules, each with its location.
+    /// Returns the warnings about the current rules.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        self.parsed.get().warnings.clone()
+        let (parsed, rules) = (self.parsed.get(), self.rules());
+        // In a file, a public endpoint stands above the wider rule as a deliberate exception.
+        let is_exception =
+            |it: &Rule| it.authentication == Authentication::Public && it.endpoint.is_single();
+        let gaps =
+            parsed.rules.iter().filter(|it| !is_exception(it)).filter_map(|it| rules.gaps(it));
+        parsed.warnings.iter().cloned().chain(gaps).collect()
     }
 
     /// Reloads the files that changed and passes the new rules to `apply`. Returns the number of

@@ -59,10 +59,13 @@ impl PatternIndex {
     /// Returns the position of the first pattern that matches an endpoint ID. If `text` is itself a
     /// pattern, finds the first pattern that [covers](EndpointPattern::covers) it.
     pub fn first(&self, text: &str) -> Option<usize> {
+        self.first_wildcard(text).into_iter().chain(self.single.get(text).copied()).min()
+    }
+
+    /// Like [`first`](Self::first), but ignores the patterns without a wildcard.
+    pub(super) fn first_wildcard(&self, text: &str) -> Option<usize> {
         // No key contains a `*`, so a wildcard in `text` can only be matched by another wildcard.
-        let wildcards =
-            self.wildcards.prefixes(text).flat_map(|(backs, rest)| backs.suffixes(rest));
-        wildcards.chain(self.single.get(text)).min().copied()
+        self.wildcards.prefixes(text).flat_map(|(backs, rest)| backs.suffixes(rest)).min().copied()
     }
 }
 

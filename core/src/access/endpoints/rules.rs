@@ -4,7 +4,10 @@ use super::Rule;
 use super::index::PatternIndex;
 use crate::access::login::AllowList;
 use crate::basics::shared_map::SharedMap;
+use crate::protocols::protection::Restriction;
 use crate::routing::{EndpointId, Hosts, PublicUrl, endpoint_by_name};
+use alloc::format;
+use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
@@ -49,6 +52,32 @@ impl Rules {
     /// Returns the file's first rule that matches all endpoints that an ID or pattern matches.
     pub(crate) fn in_file(&self, pattern: &str) -> Option<&Rule> {
         self.file.get(self.index.first(pattern)?)
+    }
+
+    /// Describes the endpoints that `rule` leaves more open than its author may expect.
+    pub fn gaps(&self, rule: &Rule) -> Option<String> {
+        let name = rule.endpoint.as_str();
+        if let Some(bare) = name.strip_suffix("-*") {
+            let is_open = self.of(&bare.parse().ok()?).is_none();
+            return (is_open && rule.restrictions().next().is_some()).then(|| {
+                format!(
+                    "the rule for {name} does not apply to {bare}; add a rule for that endpoint"
+                )
+            });
+        }
+        let in_file = self.index.first_wildcard(name).and_then(|at| self.file.get(at));
+        let wider = in_file.or_else(|| self.managed.get(&[name.split_once('-')?.0, "-*"].concat()));
+        let wider = wider.filter(|_| rule.endpoint.is_single())?;
+        let is_kept = |it: Restriction| {
+            rule.restrictions().any(|own| own == it || own.is_credential() && it.is_credential())
+        };
+        let lost =
+            wider.restrictions().filter(|it| it.is_credential() || *it == Restriction::Networks);
+        let lost: Vec<_> = lost.filter(|it| !is_kept(*it)).map(Restriction::name).collect();
+        let (lost, wider) = (lost.join(" and "), wider.endpoint.as_str());
+        (!lost.is_empty()).then(|| {
+            format!("the rule for {name} replaces the rule for {wider}, and drops its {lost}")
+        })
     }
 
     /// Returns the accounts that may use `endpoint`, if its rule requires a login.
