@@ -849,8 +849,8 @@
   killed-by: { tests: [server::fairness] }
 - name: link-is-not-shared-fairly-between-endpoints
   file: core/src/server/tunnel/inbound.rs
-  find: endpoint.as_str().as_bytes().into()
-  replace: endpoint.as_str().as_bytes()[..0].into()
+  find: endpoint.encode().as_str().as_bytes().into()
+  replace: endpoint.encode().as_str().as_bytes()[..0].into()
   killed-by: { tests: [server::fairness] }
 - name: each-unknown-endpoint-gets-a-share-of-the-verifier
   file: core/src/server/worker/checks.rs

@@ -3,6 +3,7 @@
 use super::Part;
 use super::event::PROCESS;
 use pico_core::event::{AgentState, ConnectionChange, Event, Shortcut, StrandedCause};
+use pico_core::internal::server::RouteKey;
 use pico_core::routing::EndpointId;
 use tracing::{info, warn};
 
@@ -180,9 +181,9 @@ fn stranded(endpoints: usize, examples: &str, why: StrandedCause) {
     warn!(target: PROCESS, endpoints, examples, cause, hint, "agents did not move");
 }
 
-/// Returns the name that users know for a routing key.
-fn name(key: &EndpointId) -> &str {
-    key.tcp_name().unwrap_or(key.as_str())
+/// Returns the name that users know for an encoded routing key.
+fn name(key: &EndpointId) -> EndpointId {
+    RouteKey::decode(key.clone()).id
 }
 
 fn list(endpoints: &[EndpointId]) -> String {

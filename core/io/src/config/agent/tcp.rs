@@ -10,6 +10,7 @@ use crate::parse::suggest::keyword;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, Service};
 use pico_core::internal::agent::{ListenerOptions, ProxyProtocol, TcpOptions};
+use pico_core::internal::server::{Protocol, RouteKey};
 use pico_core::routing::EndpointId;
 use std::collections::BTreeMap;
 
@@ -162,7 +163,7 @@ pub(super) fn proxy_protocol(text: &str) -> Result<Option<ProxyProtocol>, String
 pub fn tcp_endpoint(text: &str) -> Result<EndpointId, String> {
     let id = endpoint_id(text)?;
     let wrong = "the ID of a TCP endpoint has at most 123 characters and does not start with '~'";
-    id.tcp_key().map(|_| id).ok_or_else(|| wrong.into())
+    RouteKey::new(Protocol::Tcp, id).map(|key| key.id).map_err(|_| wrong.into())
 }
 
 /// Parses the address of a TCP service: a local port, or `host:port` with an optional `tcp://`.

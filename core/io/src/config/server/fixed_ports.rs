@@ -6,6 +6,7 @@ use crate::config::value::{address, flag};
 use crate::parse::suggest::unknown;
 use pico_core::host::Port;
 use pico_core::internal::rules::Rule;
+use pico_core::internal::server::{Protocol, RouteKey};
 use pico_core::routing::EndpointId;
 use std::net::{IpAddr, SocketAddr};
 
@@ -59,7 +60,7 @@ impl FixedPort {
 }
 
 fn endpoint(text: &str) -> Result<EndpointId, String> {
-    text.parse().ok().filter(|id: &EndpointId| id.tcp_key().is_some()).ok_or_else(|| {
+    text.parse().and_then(|id| RouteKey::new(Protocol::Tcp, id)).map(|key| key.id).map_err(|_| {
         format!("expected 1 to 123 letters, digits, '-', '.', '_' or '~' (not first), not {text:?}")
     })
 }
