@@ -30,8 +30,8 @@ pub(super) struct Health {
 
 impl Node {
     /// Handles a change of the state that an agent reports for the tunnel `place`.
-    pub(super) fn on_agent_state(&mut self, endpoint: RouteKey, place: Place, state: AgentState) {
-        self.set_agent_state(&endpoint, place, state);
+    pub(super) fn on_agent_state(&mut self, endpoint: &RouteKey, place: Place, state: AgentState) {
+        self.set_agent_state(endpoint, place, state);
         let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(place));
         self.events.push(Event::AgentStateChanged { endpoint, upstream, state });
     }

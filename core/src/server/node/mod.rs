@@ -250,7 +250,7 @@ impl Node {
                 self.changed = true;
             }
             ToNode::AgentState { endpoint, place, state } => {
-                self.on_agent_state(endpoint, place, state);
+                self.on_agent_state(&endpoint, place, state);
             }
             ToNode::Ejection(ejection) => self.record_ejection(ejection),
             ToNode::LinkLost(boot) => {

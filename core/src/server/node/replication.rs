@@ -35,8 +35,9 @@ impl Node {
                     self.erase_void_usage(&record);
                 }
                 Action::Advertise { old, new } => {
-                    old.into_iter()
-                        .for_each(|it| self.advertise(DirectoryEntry::Records(it, false)));
+                    if let Some(old) = old {
+                        self.advertise(DirectoryEntry::Records(old, false));
+                    }
                     self.advertise(DirectoryEntry::Records(new, true));
                 }
                 Action::Pull(request) => {
