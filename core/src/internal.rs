@@ -134,6 +134,7 @@ pub mod link {
 /// Access rules, as they are written and as they are enforced.
 pub mod rules {
     pub use crate::access::endpoints::keys::{AccessMode, Invalid, KEYS, Key, RuleKeys};
+    pub use crate::access::endpoints::networks::NetworkSet;
     pub use crate::access::endpoints::pasted::{clean, clean_user};
     pub use crate::access::endpoints::rule::{Authentication, Rule};
     pub use crate::access::endpoints::rules::Rules;

@@ -4,6 +4,7 @@ pub(crate) mod digest;
 pub(crate) mod hashes;
 pub(crate) mod index;
 pub(crate) mod keys;
+pub(crate) mod networks;
 pub(crate) mod passwords;
 pub(crate) mod pasted;
 mod paths;
