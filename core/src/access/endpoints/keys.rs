@@ -67,6 +67,8 @@ pub struct Key {
     pub name: &'static str,
     /// The description of the flag.
     pub help: &'static str,
+    /// The first version of Pico whose nodes know the key in a managed rule.
+    pub(crate) since: [u32; 3],
     field: Field,
 }
 
@@ -91,36 +93,43 @@ pub const KEYS: &[Key] = &[
     Key {
         name: "networks",
         help: "Allow only these client addresses",
+        since: [0, 1, 3],
         field: Field::List(&values::NETWORKS, |keys| &mut keys.networks),
     },
     Key {
         name: "methods",
         help: "Allow only these methods",
+        since: [0, 1, 3],
         field: Field::List(&values::METHODS, |keys| &mut keys.methods),
     },
     Key {
         name: "paths",
         help: "Allow only these paths, such as '/hooks/*'",
+        since: [0, 1, 3],
         field: Field::List(&values::PATHS, |keys| &mut keys.paths),
     },
     Key {
         name: "allow",
         help: "Require a login as ann@example.com, '*@example.com' or group:NAME",
+        since: [0, 1, 3],
         field: Field::List(&values::ACCOUNTS, |keys| &mut keys.allow),
     },
     Key {
         name: "public-paths",
         help: "Require no credentials for these paths",
+        since: [0, 1, 3],
         field: Field::List(&values::PATHS, |keys| &mut keys.public_paths),
     },
     Key {
         name: "cors-preflight",
         help: "Require no credentials for CORS preflight requests",
+        since: [0, 1, 3],
         field: Field::Switch(|keys| &mut keys.cors_preflight),
     },
     Key {
         name: "passthrough",
         help: "Pass TLS connections through to the service",
+        since: [0, 1, 3],
         field: Field::Switch(|keys| &mut keys.passthrough),
     },
 ];

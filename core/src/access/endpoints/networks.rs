@@ -38,8 +38,8 @@ mod tests {
             let v6 = IpAddr::from((u128::from(number) << 120).to_be_bytes());
             if is_v6 { v6 } else { IpAddr::from([number, 0, 0, 0]) }
         };
-        for seed in 0..200 {
-            let network = |at| {
+        for seed in 0..200_u64 {
+            let network = |at: u64| {
                 let [number, prefix, family, ..] = splitmix64(seed * 8 + at).to_le_bytes();
                 IpNet::new(address(number, family % 2 == 0), prefix % 9).unwrap().trunc()
             };

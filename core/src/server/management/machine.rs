@@ -55,6 +55,8 @@ pub(in crate::server) struct Surroundings<'a> {
     pub(in crate::server) snapshot: &'a Snapshot,
     pub(in crate::server) peers: &'a routing::Peers,
     pub(in crate::server) revocations: &'a auth::index::Index,
+    /// The lowest version of Pico that a live node reports.
+    pub(in crate::server) oldest_version: Option<[u32; 3]>,
     pub(in crate::server) is_joining: bool,
     /// Whether the node should be part of a cluster, but reaches no other node.
     pub(in crate::server) is_isolated: bool,

@@ -60,6 +60,13 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let requires_tokens = tx.node.settings.tokens.contains(&Port::Proxy);
     let valid = rule.validate(pattern.clone(), !rule.users.is_empty(), requires_tokens);
     valid.map_err(|invalid| Error::invalid(invalid.key, invalid.why))?;
+    // A node closes an endpoint whose rule has an unknown key.
+    let is_unknown =
+        |key: &&Key| tx.node.oldest_version.is_some_and(|it| it.max(FIRST) < key.since);
+    if let Some(key) = KEYS.iter().filter(is_unknown).find(|key| key.is_set(&rule)) {
+        let why = format!("nothing was changed: a node is too old for {}; upgrade it", key.name);
+        return Err(Error::new(409, "unsupported_node", why));
+    }
     let is_new = entry.object.is_none();
     if is_new {
         let all = owned_rules(tx.records, owner(key), "").filter(|it| it.expires == NEVER);
@@ -195,6 +202,8 @@ fn view(
     Ok(all)
 }
 
+/// The first version with managed rules. Every change is refused while an earlier one is live.
+const FIRST: [u32; 3] = [0, 1, 3];
 const OVERRIDDEN: &str =
     "this rule has no effect, because a rule in the server's endpoints file takes precedence";
 const NO_PROVIDER: &str = "nobody can log in, because the server has no login provider; its operator must set login.issuer";

@@ -5,6 +5,7 @@ use super::{Lifecycle, Node};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
+use crate::cluster::gossip::NOTE_PROGRAM;
 use crate::cluster::records::{Input, Push};
 use crate::routing::Peers;
 use crate::server::admin::{Request, Response};
@@ -18,7 +19,7 @@ use bytes::Bytes;
 impl Node {
     pub(super) fn manage(&mut self, request: &Arc<Request>, command: &Command) {
         let (is_isolated, none) = (!self.join_failures().is_empty(), Peers::new());
-        let clocks = self.clocks();
+        let (clocks, oldest_version) = (self.clocks(), self.oldest_version());
         let (clock_lead, has_skew) = (clocks.plausible_lead(), clocks.skews().next().is_some());
         let Some(management) = &mut self.management else {
             return self.respond(request.id, Response::Error(Reason::NotFound));
@@ -30,6 +31,7 @@ impl Node {
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
             revocations: self.revocations.active(),
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
+            oldest_version,
             is_isolated,
             is_usage_full: self.ledger.is_full(),
             clock_lead,
@@ -42,6 +44,16 @@ impl Node {
             self.await_effect(request, Outcome::Object(output), written);
         }
         self.pump_records();
+    }
+
+    fn oldest_version(&self) -> Option<[u32; 3]> {
+        let live = self.gossip()?.views().map(|view| view.member).filter(|it| it.state.is_live());
+        let notes = live.flat_map(|member| &member.notes).filter(|note| note.0 == NOTE_PROGRAM);
+        let parse = |text: &str| {
+            let mut numbers = text.split(['.', '-']).map(|it| it.parse().unwrap_or(0));
+            core::array::from_fn(|_| numbers.next().unwrap_or(0))
+        };
+        notes.map(|note| parse(&note.1)).min()
     }
 
     /// Iterates over the names of the live nodes that do not enforce managed objects.

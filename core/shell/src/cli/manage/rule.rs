@@ -207,8 +207,8 @@ struct Rule(Map<String, Value>);
 impl Row for Rule {
     const KEY: &str = "rules";
     const COLUMNS: &[&str] =
-        &["ENDPOINT", "ACCESS", "USERS", "NETWORKS", "METHODS", "PATHS", "PUBLIC"];
-    const OPTIONAL: &[&str] = &["USERS", "PUBLIC"];
+        &["ENDPOINT", "ACCESS", "USERS", "NETWORKS", "METHODS", "PATHS", "PUBLIC", "OTHER"];
+    const OPTIONAL: &[&str] = &["USERS", "PUBLIC", "OTHER"];
 
     fn cells(&self) -> Vec<String> {
         let items = |key: &&str| match self.0.get(*key) {
@@ -231,7 +231,11 @@ impl Row for Rule {
         ];
         let cell =
             |keys: &str| keys.split(' ').flat_map(|key| items(&key)).collect::<Vec<_>>().join(", ");
-        columns.map(cell).into()
+        let has_column = |key: &&str| columns.iter().any(|it| it.split(' ').any(|it| it == *key));
+        let others = KEYS.iter().map(|key| key.name).filter(|key| !has_column(key));
+        let others = others.filter(|key| self.0.contains_key(*key));
+        let others: Vec<_> = others.map(|key| format!("{key}: {}", cell(key))).collect();
+        columns.map(cell).into_iter().chain([others.join("; ")]).collect()
     }
 }
 
