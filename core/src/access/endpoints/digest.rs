@@ -1,9 +1,10 @@
 //! A digest of the endpoint rules, by which nodes compare their files (`spec/problems.md`).
 
+use super::networks::NetworkSet;
 use super::{Authentication, PathPattern, Rule, Rules};
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::format;
-use alloc::string::{String, ToString as _};
+use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use blake2::{Blake2s256, Digest as _};
 use data_encoding::HEXLOWER;
@@ -20,7 +21,7 @@ pub fn digest(canonical: &Value) -> String {
 /// because a rule for one endpoint is either shadowed or not.
 pub fn rules_digest(all: &Rules) -> Option<String> {
     let (mut singles, mut patterns) = (BTreeSet::new(), Vec::new());
-    // Many rules can share one long list of users.
+    // Many rules can share one long list of users or networks.
     let mut lists = BTreeMap::new();
     for (at, rule) in all.file.iter().enumerate() {
         let one = rule_digest(rule, &mut lists);
@@ -45,6 +46,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         methods,
         paths,
         networks,
+        deny_networks,
         passthrough,
     } = rule;
     let access = match authentication {
@@ -66,6 +68,10 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
     let allow: Option<Vec<_>> = rule.allow_list().map(|list| list.entries().collect());
     if allow.is_some() || !public_paths.is_empty() || *cors_preflight {
         sum = digest(&json!([sum, allow, public_paths, cors_preflight]));
+    }
+    for networks in deny_networks.iter().map(NetworkSet::networks) {
+        let compute = || digest(&networks.iter().map(ToString::to_string).collect());
+        sum = digest(&json!([sum, lists.entry(networks.as_ptr().addr()).or_insert_with(compute)]));
     }
     sum
 }

@@ -3,12 +3,13 @@
 //! The endpoints file, the management API, `pico rule` and the agent's configuration all fill a
 //! [`RuleKeys`] through the table [`KEYS`], and then call [`RuleKeys::validate`].
 
+use super::networks::NetworkSet;
 use super::users::add_stored_user;
 use super::values::{self, Syntax};
 use super::{Authentication, Rule, Users};
 use crate::access::auth::EndpointPattern;
 use crate::access::login::AllowList;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Not;
@@ -39,6 +40,8 @@ pub struct RuleKeys {
     paths: Vec<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     networks: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    deny_networks: Vec<String>,
     #[serde(skip_serializing_if = "Not::not")]
     passthrough: bool,
     /// Whether this rule is the intersection of concurrent versions.
@@ -95,6 +98,12 @@ pub const KEYS: &[Key] = &[
         help: "Allow only these client addresses",
         since: [0, 1, 3],
         field: Field::List(&values::NETWORKS, |keys| &mut keys.networks),
+    },
+    Key {
+        name: "deny-networks",
+        help: "Refuse these client addresses, even if networks allows them",
+        since: [0, 1, 4],
+        field: Field::List(&values::NETWORKS, |keys| &mut keys.deny_networks),
     },
     Key {
         name: "methods",
@@ -173,9 +182,11 @@ impl RuleKeys {
             methods,
             paths,
             networks,
+            deny_networks,
             passthrough,
             conflict: _,
         } = self;
+        let denied = parse_each("deny-networks", deny_networks, values::network)?;
         let rule = Rule {
             endpoint,
             authentication: authentication(*access, users, allow)?,
@@ -184,6 +195,7 @@ impl RuleKeys {
             methods: values::with_head(parse_each("methods", methods, values::method)?),
             paths: parse_each("paths", paths, values::path)?,
             networks: parse_each("networks", networks, values::network)?,
+            deny_networks: Vec::from_iter((!denied.is_empty()).then(|| NetworkSet::new(denied))),
             passthrough: *passthrough,
         };
         if *access == Some(AccessMode::Token) && !requires_tokens {
@@ -217,6 +229,8 @@ impl RuleKeys {
             (Some(Basic | Login), _) | (_, Some(Basic | Login)) => return None,
         };
         let public_paths = self.public_paths.into_iter();
+        let denied: BTreeSet<_> =
+            self.deny_networks.into_iter().chain(other.deny_networks).collect();
         Some(Self {
             access,
             users,
@@ -226,6 +240,7 @@ impl RuleKeys {
             methods: common(self.methods, other.methods)?,
             paths: common(self.paths, other.paths)?,
             networks: common(self.networks, other.networks)?,
+            deny_networks: denied.into_iter().collect(),
             passthrough: self.passthrough && other.passthrough,
             conflict: true,
         })

@@ -1,5 +1,6 @@
 //! An access rule, in the form that nodes and agents enforce (`spec/access.md`).
 
+use super::networks::NetworkSet;
 use super::preflight::is_preflight;
 use super::{Lookup, PathPattern, Users, basic_credentials, look_up, paths};
 use crate::access::auth::EndpointPattern;
@@ -34,6 +35,8 @@ pub struct Rule {
     pub paths: Vec<PathPattern>,
     /// The allowed client networks.
     pub networks: Vec<IpNet>,
+    /// The client networks that are refused, even if `networks` allows them.
+    pub deny_networks: Vec<NetworkSet>,
     /// Whether TLS connections pass through to the service (`spec/passthrough.md`).
     pub passthrough: bool,
 }
@@ -68,6 +71,7 @@ impl Rule {
             methods: Vec::new(),
             paths: Vec::new(),
             networks: Vec::new(),
+            deny_networks: Vec::new(),
             passthrough: false,
         }
     }
@@ -76,7 +80,12 @@ impl Rule {
     pub(crate) fn check_client(&self, client: Option<IpAddr>) -> Result<(), Refused> {
         let contains = |network: &IpNet| client.is_some_and(|client| network.contains(&client));
         let is_allowed = self.networks.is_empty() || self.networks.iter().any(contains);
-        if is_allowed { Ok(()) } else { Err((Reason::Forbidden, None)) }
+        let denies = |set: &NetworkSet| client.is_none_or(|client| set.contains(client));
+        if is_allowed && !self.deny_networks.iter().any(denies) {
+            Ok(())
+        } else {
+            Err((Reason::Forbidden, None))
+        }
     }
 
     /// Checks the path of a request, and then `method`, unless it is `None`.

@@ -20,7 +20,8 @@ const RULE_COLUMNS = [
     [ACCESS_MODES[rule.access ?? ""], detail((rule.users ?? rule.allow)?.join(", ")),
       detail(rule["public-paths"] && `Public: ${rule["public-paths"].join(", ")}`),
       detail(rule["cors-preflight"] && "CORS preflights are public"), detail(rule.passthrough && "TLS passthrough")] },
-  { label: "Networks", cell: (rule) => allowlist(rule.networks) },
+  { label: "Networks", cell: (rule) =>
+    [allowlist(rule.networks), detail(rule["deny-networks"] && `Except ${rule["deny-networks"].join(", ")}`)] },
   { label: "Methods", cell: (rule) => allowlist(rule.methods) },
   { label: "Paths", cell: (rule) => allowlist(rule.paths) },
 ];
@@ -50,7 +51,9 @@ function editRule(rule) {
       h("div", { class: "pairs" },
         listField("Public paths", "public-paths", "These need no credentials", "None"),
         choiceField("CORS preflights", "preflight", { "": "Need credentials", on: "Public" }, rule?.["cors-preflight"] && "on")),
-      listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
+      h("div", { class: "pairs" },
+        listField("Networks", "networks", "One per line, such as 192.0.2.0/24"),
+        listField("Denied networks", "deny-networks", "Refused even if they are allowed", "None")),
       h("div", { class: "pairs" }, listField("Methods", "methods", "Such as POST"), listField("Paths", "paths", "Such as /hooks/*")),
     ],
     submit: (values) => save(objectPath("rules", rule?.endpoint ?? values.endpoint.trim()), rule, {
@@ -61,6 +64,7 @@ function editRule(rule) {
       "public-paths": splitItems(values["public-paths"], /,?\s+/),
       "cors-preflight": values.preflight === "on",
       networks: splitItems(values.networks),
+      "deny-networks": splitItems(values["deny-networks"]),
       methods: splitItems(values.methods),
       paths: splitItems(values.paths, /,?\s+/),
     }),
