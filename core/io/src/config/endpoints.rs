@@ -1,6 +1,7 @@
 //! Parses and reloads the endpoints file, which holds access rules and custom domains
 //! (`spec/access.md`).
 
+use super::denylist;
 use super::users::{UsersFile, read_users_file};
 use crate::log;
 use crate::parse::file_name;
@@ -12,7 +13,7 @@ use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
 use pico_core::internal::index::PatternIndex;
 use pico_core::internal::rules::{
-    AccessMode, Authentication, Invalid, KEYS, Key, Rule, RuleKeys, Rules, clean,
+    AccessMode, Authentication, Invalid, KEYS, Key, NetworkSet, Rule, RuleKeys, Rules, clean,
 };
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
@@ -36,6 +37,8 @@ struct Parsed {
     hosts: Hosts,
     /// The users file of each rule that has one, by the rule's index.
     users_files: BTreeMap<usize, UsersPath>,
+    /// The files of denied networks, each with the indexes of its rules.
+    denylists: BTreeMap<PathBuf, (Reloaded<NetworkSet>, Vec<usize>)>,
     warnings: Vec<String>,
 }
 
@@ -91,7 +94,14 @@ impl EndpointsFile {
     /// invalid files.
     pub(crate) fn reload_if_changed(&self, apply: impl FnOnce(Rules)) -> u64 {
         let change = self.parsed.reload_if_changed();
-        if self.reload_users() || change == Some(Change::Applied) {
+        let (mut has_new_list, mut unusable) = (false, u64::from(self.parsed.is_unusable()));
+        for (list, _) in self.parsed.get().denylists.values() {
+            let report = |why: &str| {
+                log::file_unusable(DENY_FILE, "the previous networks remain denied", why)
+            };
+            unusable += u64::from(list.poll(|_| has_new_list = true, report));
+        }
+        if self.reload_users() || has_new_list || change == Some(Change::Applied) {
             apply(self.rules());
             if !self.parsed.is_unusable() {
                 log::endpoints_reloaded();
@@ -102,7 +112,7 @@ impl EndpointsFile {
             log::endpoints_unusable(&why);
         }
         let users: u64 = lock(&self.users).values().map(|file| u64::from(file.is_unusable())).sum();
-        users + u64::from(self.parsed.is_unusable())
+        users + unusable
     }
 
     /// Reloads the users files that the current rules name. Returns `true` if any users changed.
@@ -132,6 +142,16 @@ impl UsersPath {
 }
 
 impl Parsed {
+    /// Loads the denied networks of the next rule, from a path relative to the directory of `file`.
+    fn add_denylist(&mut self, file: &Path, named: &str) -> Result<(), String> {
+        let path = file.parent().unwrap_or(Path::new("")).join(named);
+        if !self.denylists.contains_key(&path) {
+            self.denylists.insert(path.clone(), (denylist::open(path.clone())?, Vec::new()));
+        }
+        self.denylists.entry(path).and_modify(|(_, indexes)| indexes.push(self.rules.len()));
+        Ok(())
+    }
+
     /// Builds the rules. A rule whose file is not among `files` admits nobody.
     fn with_users(&self, files: &BTreeMap<PathBuf, UsersFile>) -> Rules {
         let mut rules = self.rules.clone();
@@ -139,6 +159,9 @@ impl Parsed {
             if let Some(file) = files.get(path) {
                 rules[*index].authentication = Authentication::Basic(file.users().clone());
             }
+        }
+        for (list, indexes) in self.denylists.values() {
+            indexes.iter().for_each(|index| rules[*index].deny_networks.push(list.get()));
         }
         Rules::new(rules, self.hosts.clone())
     }
@@ -188,7 +211,9 @@ impl<'de> Visitor<'de> for RawRule {
 
 /// Iterates over the keys that a rule can have.
 pub fn rule_keys() -> impl Iterator<Item = &'static str> + Clone {
-    ["endpoint", "hosts", "access", USERS_FILE].into_iter().chain(KEYS.iter().map(|key| key.name))
+    ["endpoint", "hosts", "access", USERS_FILE, DENY_FILE]
+        .into_iter()
+        .chain(KEYS.iter().map(|key| key.name))
 }
 
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
@@ -210,11 +235,15 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             );
             flaws.add(line, why);
         }
+        let denylist = value.0.remove(DENY_FILE);
         let Some((rule, users)) = value.read(file, endpoint, requires_tokens, &mut flaws) else {
             continue;
         };
         index.push(&rule.endpoint);
         parsed.users_files.extend(users.map(|it| (parsed.rules.len(), it)));
+        if let Some(given) = denylist {
+            parse_each(DENY_FILE, given, &mut flaws, |named| parsed.add_denylist(file, named));
+        }
         parsed.rules.push(rule);
     }
     parsed.warnings = flaws.warnings(file);
@@ -299,6 +328,7 @@ impl RawRule {
     }
 }
 
+const DENY_FILE: &str = "deny-networks-file";
 const USERS_FILE: &str = "users-file";
 /// Two fragments for error messages about the endpoints file: an example of a rule's first line,
 /// and what an empty list (`[]`) means.

@@ -8,6 +8,7 @@ mod agent;
 mod auth;
 #[cfg(all(unix, feature = "cli"))]
 mod cluster;
+mod denylist;
 mod empty;
 pub mod endpoints;
 #[cfg(feature = "cli")]

@@ -59,7 +59,9 @@ impl Rules {
         let name = rule.endpoint.as_str();
         if let Some(bare) = name.strip_suffix("-*") {
             let is_open = self.of(&bare.parse().ok()?).is_none();
-            return (is_open && rule.restrictions().next().is_some()).then(|| {
+            return (is_open
+                && (rule.restrictions().next().is_some() || !rule.deny_networks.is_empty()))
+            .then(|| {
                 format!(
                     "the rule for {name} does not apply to {bare}; add a rule for that endpoint"
                 )
@@ -73,7 +75,8 @@ impl Rules {
         };
         let lost =
             wider.restrictions().filter(|it| it.is_credential() || *it == Restriction::Networks);
-        let lost: Vec<_> = lost.filter(|it| !is_kept(*it)).map(Restriction::name).collect();
+        let mut lost: Vec<_> = lost.filter(|it| !is_kept(*it)).map(Restriction::name).collect();
+        lost.extend((rule.deny_networks.len() < wider.deny_networks.len()).then_some("denylist"));
         let (lost, wider) = (lost.join(" and "), wider.endpoint.as_str());
         (!lost.is_empty()).then(|| {
             format!("the rule for {name} replaces the rule for {wider}, and drops its {lost}")

@@ -1,0 +1,51 @@
+//! Parses the file that `deny-networks-file` names (`spec/access.md`).
+
+use crate::parse::text::decode;
+use crate::sys::reload::{Reloaded, read};
+use ipnet::IpNet;
+use pico_core::internal::rules::{NetworkSet, network};
+use std::path::{Path, PathBuf};
+
+/// Loads a file with one network per line.
+pub(super) fn open(file: PathBuf) -> Result<Reloaded<NetworkSet>, String> {
+    Reloaded::from_file(file, |file: &Path| parse(&decode(&read(file)?)?))
+}
+
+fn parse(text: &str) -> Result<NetworkSet, String> {
+    let mut networks = Vec::new();
+    for (number, line) in (1..).zip(text.lines()) {
+        let entry = line.split(['#', ';']).next().unwrap_or_default();
+        for item in entry.split([',', ' ', '\t']).filter(|it| !it.is_empty()) {
+            // Published lists often have host bits set. The whole network is the safer reading.
+            let whole =
+                item.parse().map_or_else(|_| item.into(), |it: IpNet| it.trunc().to_string());
+            let expected =
+                |_| format!("line {number}: expected an address, or a network like 10.0.0.0/8");
+            networks.push(network(&whole).map_err(expected)?);
+        }
+    }
+    if networks.len() > NETWORKS_MAX {
+        return Err(format!("expected at most {NETWORKS_MAX} networks, not {}", networks.len()));
+    }
+    Ok(NetworkSet::new(networks))
+}
+
+const NETWORKS_MAX: usize = 200_000;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn published_lists_are_read_with_their_comments() {
+        let set =
+            |all: &[&str]| NetworkSet::new(all.iter().map(|it| network(it).unwrap()).collect());
+        let text =
+            "# a list\r\n1.10.16.0/20 ; SBL1\r\n\r\n192.0.2.7\t# host\n10.1.2.3/8, fd00::/8\n";
+        assert_eq!(parse(text), Ok(set(&["1.10.16.0/20", "192.0.2.7", "10.0.0.0/8", "fd00::/8"])));
+        assert_eq!(parse(""), Ok(set(&[])));
+        assert!(parse("10.0.0.0/8\n<html>").unwrap_err().starts_with("line 2: "));
+        assert!(parse(&"::1\n".repeat(NETWORKS_MAX)).is_ok());
+        assert!(parse(&"::1\n".repeat(NETWORKS_MAX + 1)).is_err());
+    }
+}
