@@ -203,7 +203,8 @@ service |
 `service.retry-for` | Forwarding options for this service only |
 | `protocol` | `auto\\|http1\\|h2c\\|h2\\|tcp` | `service.protocol` | Protocol to use with this \
 service. A `tcp://HOST:PORT` address implies `tcp`. The only other options of a TCP listener \
-are `proxy-protocol`, `retry-for`, `access.networks`, `access.private` and the health check |
+are `proxy-protocol`, `retry-for`, `access.networks`, `access.deny-networks`, \
+`access.private` and the health check |
 | `proxy-protocol` | `off\\|v1\\|v2` | `service.proxy-protocol` | PROXY protocol header to send to \
 this TCP service |
 | `health-check`, `health-check-interval`, `health-check-timeout`, `health-check-failures`, \

@@ -102,6 +102,7 @@ fn folder_of_url(address: &str) -> Result<String, String> {
 const ALIASES: &[(&str, &str)] = &[
     ("authtoken", "connect.token"),
     ("cidr-allow", "service.access.networks"),
+    ("cidr-deny", "service.access.deny-networks"),
     ("host-header", "service.host-header"),
     ("log-format", "log.format"),
     ("log-level", "log.level"),
@@ -119,7 +120,6 @@ const FLAGS: &[(&[&str], &str)] = &[
         "use --allow with an email address or '*@example.com'; the server's operator sets the \
          identity provider",
     ),
-    (&["cidr-deny"], "Pico has only allowlists; use --service.access.networks"),
     (&["region"], "Pico has no regions; remove the flag, or select a server with --profile"),
     (
         &["log"],

@@ -59,6 +59,7 @@ pub static KEYS: Keys<Agent> = Keys {
         "access.methods",
         "access.paths",
         "access.networks",
+        "access.deny-networks",
         "access.users-file",
         "access.private",
         "access.link-lifetime",
@@ -238,6 +239,13 @@ const ACCESS: &[Key<Agent>] = &[
         default: "",
         help: "Allow only clients from these networks (IP allowlist in CIDR notation)",
         set: |a, text| a.access.set("networks", text),
+    },
+    Key {
+        name: "service.access.deny-networks",
+        value: "NETWORK...!",
+        default: "",
+        help: "Refuse these client addresses, even if service.access.networks allows them",
+        set: |a, text| a.access.set("deny-networks", text),
     },
     Key {
         name: "service.access.users-file",
