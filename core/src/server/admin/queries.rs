@@ -202,7 +202,9 @@ impl Query {
         };
         let fallback = self.fallbacks.remove(&node);
         let absence = match (result, &mut self.job) {
-            (Ok((200, json)), Job::Cluster(job)) => job.merge_json(member.1, fallback, &json).err(),
+            (Ok((200, json)), Job::Cluster(job)) => {
+                job.query.merge_json(member.1, fallback, &json).err()
+            }
             (Ok((400 | 404, _)), _) => Some(Absence::Unsupported),
             (Ok((503, _)), _) => Some(Absence::Overloaded),
             (Ok((504, _)) | Err(Reason::NodeTimeout), _) => Some(Absence::Timeout),

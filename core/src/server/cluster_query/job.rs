@@ -26,13 +26,13 @@ pub enum Job {
 }
 
 /// A query to all nodes, and the parts merged so far.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct ClusterJob {
     /// The request target that asks another node for its part.
     peer_target: String,
     /// The tenant to whose endpoints the query is restricted.
     tenant: Option<String>,
-    query: Box<dyn AnyQuery>,
+    pub(in crate::server) query: Box<dyn AnyQuery>,
 }
 
 impl Job {
@@ -128,30 +128,11 @@ impl ClusterJob {
         let peer_target = format!("{PREFIX}{PART_PREFIX}{name}");
         Ok(Operation::Query(Job::Cluster(Self { peer_target, tenant, query }), only))
     }
-
-    /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
-    pub(in crate::server) fn merge_json(
-        &mut self,
-        from: Boot,
-        fallback: Option<usize>,
-        json: &[u8],
-    ) -> Result<(), Absence> {
-        self.query.merge_json(from, fallback, json)
-    }
-
-    /// Returns the whole result for an operator, or this node's part for another node.
-    pub(in crate::server) fn finish(self, node: &Node, cx: &Context<'_>, gaps: &Missing) -> Json {
-        self.query.finish(node, cx, gaps)
-    }
 }
 
-impl Clone for ClusterJob {
+impl Clone for Box<dyn AnyQuery> {
     fn clone(&self) -> Self {
-        Self {
-            peer_target: self.peer_target.clone(),
-            tenant: self.tenant.clone(),
-            query: self.query.clone_box(),
-        }
+        self.clone_box()
     }
 }
 
@@ -164,19 +145,21 @@ fn with_tenant(target: &str, tenant: Option<&str>) -> String {
 }
 
 /// Erases the type of a [`ClusterQuery`] and its part.
-trait AnyQuery: Any + Debug + Send + Sync {
+pub(in crate::server) trait AnyQuery: Any + Debug + Send + Sync {
     fn clone_box(&self) -> Box<dyn AnyQuery>;
     fn asks_workers(&self) -> bool;
     fn fallback(&self, index: usize) -> Option<&'static str>;
     fn gather_worker(&mut self, worker: &Worker, cx: &Context<'_>);
     fn gather_node(&mut self, node: &Node, cx: &Context<'_>);
     fn merge(&mut self, other: Box<dyn Any>);
+    /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
     fn merge_json(
         &mut self,
         from: Boot,
         fallback: Option<usize>,
         json: &[u8],
     ) -> Result<(), Absence>;
+    /// Returns the whole result for an operator, or this node's part for another node.
     fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json;
 }
 

@@ -71,7 +71,7 @@ impl Node {
                     }
                 }
                 Action::Finish(request, job, missing) => {
-                    let json = job.finish(self, &self.query_context(&request), &missing);
+                    let json = job.query.finish(self, &self.query_context(&request), &missing);
                     self.respond(request.id, json.into());
                 }
                 Action::Revoke(request, edit) => {
