@@ -125,52 +125,12 @@ impl Kind {
 
     /// Returns `true` if frames of this type belong to a stream rather than to the connection.
     const fn on_stream(self) -> bool {
-        match self {
-            Self::Request
-            | Self::Response
-            | Self::Data
-            | Self::Trailers
-            | Self::End
-            | Self::Reset
-            | Self::Credit => true,
-            Self::Hello
-            | Self::Ping
-            | Self::Pong
-            | Self::Drain
-            | Self::DrainAck
-            | Self::Nodes
-            | Self::Urls
-            | Self::Access
-            | Self::Token
-            | Self::Paused
-            | Self::Shortcut
-            | Self::Health
-            | Self::Skippable => false,
-        }
+        self.may_end() || matches!(self, Self::Trailers | Self::End | Self::Reset | Self::Credit)
     }
 
     /// Returns `true` if frames of this type may carry the end flag.
     const fn may_end(self) -> bool {
-        match self {
-            Self::Request | Self::Response | Self::Data => true,
-            Self::Hello
-            | Self::Trailers
-            | Self::End
-            | Self::Reset
-            | Self::Credit
-            | Self::Ping
-            | Self::Pong
-            | Self::Drain
-            | Self::DrainAck
-            | Self::Nodes
-            | Self::Urls
-            | Self::Access
-            | Self::Token
-            | Self::Paused
-            | Self::Shortcut
-            | Self::Health
-            | Self::Skippable => false,
-        }
+        matches!(self, Self::Request | Self::Response | Self::Data)
     }
 
     /// Returns the minimum and maximum payload length for this frame type.
