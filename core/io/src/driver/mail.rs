@@ -83,14 +83,7 @@ impl<L> Post<L> {
 
     /// Creates a handle that passes all messages to `forward`.
     pub(crate) fn forwarding(forward: impl Forward<L> + 'static) -> Self {
-        Self {
-            mailboxes: Arc::default(),
-            forward: Some(Arc::new(forward)),
-            balancer: None,
-            events: None,
-            dispatch: None,
-            in_process: Arc::default(),
-        }
+        Self { mailboxes: Arc::default(), forward: Some(Arc::new(forward)), ..Self::new(0) }
     }
 
     /// Makes every driver that uses the returned handle, or a clone of it, pass its host's

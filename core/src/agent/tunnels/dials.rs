@@ -17,7 +17,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 
 /// The queue of registrations that are waiting to dial, and the count of attempts in progress.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Dials {
     /// The state of proxy authentication, or `None` if no proxy is configured.
     access: Option<Access>,
@@ -49,14 +49,7 @@ enum Access {
 impl Dials {
     /// Creates an empty queue. `by_proxy` is set if the agent connects through a proxy.
     pub(super) fn new(by_proxy: bool) -> Self {
-        let access = by_proxy.then_some(Access::Unknown);
-        Self {
-            access,
-            under_way: 0,
-            waiting: VecDeque::new(),
-            spare: VecDeque::new(),
-            backlogged: SortedMap::new(),
-        }
+        Self { access: by_proxy.then_some(Access::Unknown), ..Self::default() }
     }
 
     /// Adds a registration to the back of the queue.

@@ -19,7 +19,7 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// The control plane's view of the ACME client.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Acme {
     pub(super) report: Arc<AcmeReport>,
     client: Client,
@@ -34,8 +34,9 @@ pub(super) struct Acme {
 type Out = VecDeque<Action<Message>>;
 
 /// The state of the ACME client.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 enum Client {
+    #[default]
     Disabled,
     /// The initial sync is in progress, so the records may be incomplete.
     Joining,
@@ -47,13 +48,7 @@ enum Client {
 impl Acme {
     pub(super) fn new(is_enabled: bool) -> Self {
         let client = if is_enabled { Client::Joining } else { Client::Disabled };
-        Self {
-            report: Arc::default(),
-            client,
-            members: Vec::new(),
-            flush: None,
-            has_lost_write: false,
-        }
+        Self { client, ..Self::default() }
     }
 
     /// Ends the ACME client's initial sync. Returns whether the node must wait for the client

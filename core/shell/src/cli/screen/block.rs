@@ -21,7 +21,7 @@ use std::time::Duration;
 
 /// The status block: the area at the bottom of the terminal that shows each listener's state and
 /// the request counts.
-#[derive(Debug)]
+#[derive(Default, Debug)]
 pub(super) struct Block {
     rows: Vec<Row>,
     shared: Shared,
@@ -41,8 +41,9 @@ pub(super) struct Block {
 }
 
 /// How far the agent's shutdown has progressed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 enum Phase {
+    #[default]
     Running,
     Stopping,
     Stopped,
@@ -100,19 +101,7 @@ impl Block {
     pub(super) fn new(listed: Vec<Listed>, clients: Option<String>) -> Self {
         let shared = Shared::of(&listed);
         let rows = listed.into_iter().map(Row::connecting).collect();
-        let (phase, paused, keys) = (Phase::Running, false, false);
-        Self {
-            rows,
-            shared,
-            clients,
-            routes: Vec::new(),
-            footer: None,
-            served: 0,
-            failed: 0,
-            phase,
-            paused,
-            keys,
-        }
+        Self { rows, shared, clients, ..Self::default() }
     }
 
     /// Sets whether keyboard input is available.
