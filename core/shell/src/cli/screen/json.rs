@@ -127,34 +127,24 @@ fn of_listener(event: &str, endpoint: &str, service: &str, mut fields: Value) ->
 pub(super) fn request(request: &Request) -> Value {
     let Request { id, endpoint, method, path, status, reason, refused_by, http2, .. } = request;
     let Request { bytes_in, bytes_out, took, .. } = request;
-    let took_us = micros(*took);
-    if super::is_tcp(request) {
-        return json!({
-            "event": "connection",
-            "request_id": id,
-            "endpoint": endpoint,
-            "client": path,
-            "code": reason.map(|reason| reason.told().code),
-            "refused_by": refused_by,
-            "bytes_in": bytes_in,
-            "bytes_out": bytes_out,
-            "took_us": took_us,
-        });
-    }
     let mut event = json!({
-        "event": "request",
+        "event": if super::is_tcp(request) { "connection" } else { "request" },
         "request_id": id,
         "endpoint": endpoint,
-        "method": method,
-        "path": path,
-        "http": if *http2 { 2 } else { 1 },
-        "status": status,
         "code": reason.map(|reason| reason.told().code),
         "refused_by": refused_by,
         "bytes_in": bytes_in,
         "bytes_out": bytes_out,
-        "took_us": took_us,
+        "took_us": micros(*took),
     });
+    if super::is_tcp(request) {
+        event["client"] = json!(path);
+        return event;
+    }
+    event["method"] = json!(method);
+    event["path"] = json!(path);
+    event["http"] = json!(if *http2 { 2 } else { 1 });
+    event["status"] = json!(status);
     if let Some(user) = &request.subject {
         event["user"] = user.as_str().into();
     }

@@ -132,12 +132,9 @@ impl Screen {
     /// Shows the HTTP proxy that the agent connects through, and the setting or variable that named
     /// it.
     pub(crate) fn using_proxy(&self, proxy: &str, from: &str) {
-        let line = format!("Proxy      {proxy} (from {from})");
-        match self {
-            Self::Live(live) => live.print_line(&line),
-            Self::Plain(..) => log::print(&stamped(&line)),
-            Self::Json => log::print(&json::using_proxy(proxy, from)),
-            Self::Nothing => {}
+        self.hint(&format!("Proxy      {proxy} (from {from})"));
+        if let Self::Json = self {
+            log::print(&json::using_proxy(proxy, from));
         }
     }
 
