@@ -268,9 +268,9 @@ fn place(place: Place, node: Option<&str>) -> String {
     }
 }
 
-const REQUEST: &str = Part::Request.name();
-const UPSTREAM: &str = Part::Upstream.name();
-const CLUSTER: &str = Part::Cluster.name();
+pub(super) const REQUEST: &str = Part::Request.name();
+pub(super) const UPSTREAM: &str = Part::Upstream.name();
+pub(super) const CLUSTER: &str = Part::Cluster.name();
 const TUNNEL: &str = Part::Tunnel.name();
 const SERVICE: &str = Part::Service.name();
 pub(super) const PROCESS: &str = Part::Process.name();

@@ -1,7 +1,6 @@
 //! The log of `pico forward`.
 
-use super::Part;
-use super::event::PROCESS;
+use super::event::{PROCESS, REQUEST};
 use pico_core::Reason;
 use pico_core::internal::forward::{Failure, Outcome, Report};
 use pico_core::routing::EndpointId;
@@ -157,7 +156,6 @@ fn describe_refusal(status: u16, body: &[u8], server: &str) -> String {
     format!("{server} returned {status} {code}: {error}{hint}")
 }
 
-const REQUEST: &str = Part::Request.name();
 const GONE: &str = "the agent has closed it, for example on shutdown or after service.resume-for";
 const REVOKED: &str = "the node no longer accepts the credentials of this client or of the agent";
 const WRONG_PORT: &str =

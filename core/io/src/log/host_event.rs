@@ -1,7 +1,7 @@
 //! Converts the events that hosts report beside their notes ([`Event`]) to `tracing` events.
 
 use super::Part;
-use super::event::PROCESS;
+use super::event::{CLUSTER, PROCESS, UPSTREAM};
 use pico_core::event::{AgentState, ConnectionChange, Event, Shortcut, StrandedCause};
 use pico_core::internal::server::RouteKey;
 use pico_core::routing::EndpointId;
@@ -189,6 +189,3 @@ fn name(key: &EndpointId) -> EndpointId {
 fn list(endpoints: &[EndpointId]) -> String {
     endpoints.iter().map(name).collect::<Vec<_>>().join(",")
 }
-
-const CLUSTER: &str = Part::Cluster.name();
-const UPSTREAM: &str = Part::Upstream.name();

@@ -34,10 +34,7 @@ pub(super) const KEYS: &[Key<Server>] = &[
         value: "URL!",
         default: "",
         help: "Issuer URL of the OpenID Connect provider for browser login, or https://github.com",
-        set: |s, text| {
-            s.login_keys.issuer = (!text.is_empty()).then(|| text.into());
-            Ok(())
-        },
+        set: |s, text| tls::name(&mut s.login_keys.issuer, text),
     },
     Key {
         name: "login.client-id",
