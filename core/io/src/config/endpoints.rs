@@ -97,7 +97,7 @@ impl EndpointsFile {
         let (mut has_new_list, mut unusable) = (false, u64::from(self.parsed.is_unusable()));
         for (list, _) in self.parsed.get().denylists.values() {
             let report = |why: &str| {
-                log::file_unusable(DENY_FILE, "the previous networks remain denied", why)
+                log::file_unusable(DENY_FILE, "the previous networks remain denied", why);
             };
             unusable += u64::from(list.poll(|_| has_new_list = true, report));
         }
@@ -161,7 +161,9 @@ impl Parsed {
             }
         }
         for (list, indexes) in self.denylists.values() {
-            indexes.iter().for_each(|index| rules[*index].deny_networks.push(list.get()));
+            for index in indexes {
+                rules[*index].deny_networks.push(list.get());
+            }
         }
         Rules::new(rules, self.hosts.clone())
     }

@@ -23,7 +23,7 @@ impl NetworkSet {
 
     pub(crate) fn contains(&self, address: IpAddr) -> bool {
         let after = self.0.partition_point(|network| network.addr() <= address);
-        self.0[..after].last().is_some_and(|network| network.contains(&address))
+        after.checked_sub(1).and_then(|at| self.0.get(at)).is_some_and(|it| it.contains(&address))
     }
 }
 

@@ -93,9 +93,8 @@ impl<'a> Transaction<'a> {
 
     /// Parses an endpoint ID or pattern, if the tenant `name` may use all endpoints that it matches.
     pub(super) fn within_tenant(&self, name: &str, text: &str) -> Result<EndpointPattern, String> {
-        let own = Vec::from_iter(
-            default_endpoints(name).iter().flat_map(|it| EndpointPattern::parse(it)),
-        );
+        let own: Vec<_> =
+            default_endpoints(name).iter().flat_map(|it| EndpointPattern::parse(it)).collect();
         let pattern = EndpointPattern::parse(text).ok().filter(|it| it.is_within(&own, false));
         match pattern {
             Some(it) if it.is_within(&own, self.node.settings.public_url.is_some()) => Ok(it),

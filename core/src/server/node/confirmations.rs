@@ -142,7 +142,7 @@ impl Node {
             let response = match change.outcome {
                 _ if !is_stored => Error::of(Reason::Internal, NOT_STORED).into(),
                 Outcome::Object(mut output) => {
-                    warning.into_iter().for_each(|it| output.warn(it));
+                    warning.inspect(|it| output.warn(it));
                     output.into()
                 }
                 Outcome::Revocation(requested) => self.revocation_receipt(requested, warning),

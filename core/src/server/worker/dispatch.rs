@@ -159,13 +159,13 @@ impl Worker {
             ToWorker::Disconnect(endpoint) => self.disconnect_if(|agent| agent.is_for(&endpoint)),
             ToWorker::Revoked(revocation) => self.authorize(|it, cx| it.enforce(cx, &revocation)),
             ToWorker::UpdateRevocations(update) => {
-                self.authorize(|it, cx| it.update_revocations(cx, &update))
+                self.authorize(|it, cx| it.update_revocations(cx, &update));
             }
             ToWorker::PasswordChecked(result) => {
-                self.authorize(|it, cx| it.password_checked(cx, result))
+                self.authorize(|it, cx| it.password_checked(cx, result));
             }
             ToWorker::CodeRedeemed(id, result) => {
-                self.authorize(|it, cx| it.code_redeemed(cx, id, *result))
+                self.authorize(|it, cx| it.code_redeemed(cx, id, *result));
             }
             ToWorker::Snapshot(snapshot) => {
                 self.report_deleted_tenants(&snapshot.registry);

@@ -101,8 +101,12 @@ impl Agent {
                 "proxy-protocol" => {
                     version = item.parse(entry, errors, proxy_protocol).unwrap_or(version);
                 }
-                "endpoint" | "addr" | "protocol" | "access.private" => {}
-                "access.networks" | "access.deny-networks" => {}
+                "endpoint"
+                | "addr"
+                | "protocol"
+                | "access.private"
+                | "access.networks"
+                | "access.deny-networks" => {}
                 other if ServiceHealth::has_key(other) => {}
                 other if KEYS.is_listener_key(other) || super::routes::is_key(other) => {
                     errors.add(item.error(entry, ONLY_HTTP));

@@ -158,10 +158,10 @@ impl Exchange {
             Credentials::NotRequired => {}
             Credentials::Preflight => self.request.is_exempt_preflight = true,
             Credentials::Token(token) => {
-                self.check_token(client, (Port::Proxy, token), endpoint)?
+                self.check_token(client, (Port::Proxy, token), endpoint)?;
             }
             Credentials::Optional(token) => {
-                self.check_token(client, (Port::Upstream, token), endpoint)?
+                self.check_token(client, (Port::Upstream, token), endpoint)?;
             }
             Credentials::Password(check) => {
                 return Err(Halt::Wait(
@@ -220,7 +220,7 @@ impl Exchange {
         match (self.request.suspended.take().map(|request| *request), decision) {
             (Some(Suspended::Own(own)), Decision::Quota(_, Ok(()))) => self.handle_own(client, own),
             (Some(Suspended::Call(Awaited::RateLimit, call)), Decision::Quota(_, Ok(()))) => {
-                self.admit(client, call)
+                self.admit(client, call);
             }
             (Some(Suspended::Own(OwnRequest::Register(agent))), Decision::Quota(_, Err(quota))) => {
                 self.refuse_registration(client, *agent, Refusal::Quota(*quota));

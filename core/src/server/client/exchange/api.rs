@@ -39,7 +39,7 @@ impl Client {
 impl Exchange {
     /// Starts handling a request for the API.
     #[cold]
-    pub(super) fn begin_api(&mut self, client: &mut Client, request: Request) -> Reuse {
+    pub(super) fn begin_api(&mut self, client: &mut Client, request: &Request) -> Reuse {
         let (head, record) = (&request.head, client.record(&request.head));
         self.open(client, request.end, request.upgrade, record);
         self.describe(None, head.target());
@@ -55,7 +55,7 @@ impl Exchange {
             b"" => OwnRequest::Answer(answer::moved(308, b"api/")),
             rest => {
                 let head = RequestHead::new(head.method.clone(), rest, head.fields.clone());
-                OwnRequest::Api(Box::new(Intake::new(Port::Proxy, Request { head, ..request })))
+                OwnRequest::Api(Box::new(Intake::new(Port::Proxy, Request { head, ..*request })))
             }
         };
         self.charge(client, &head.fields, next);

@@ -34,7 +34,7 @@ impl Exchange {
         request: Request,
     ) -> Reuse {
         if client.is_api_request(&request.head) {
-            return self.begin_api(client, request);
+            return self.begin_api(client, &request);
         }
         if client.is_permission_request(&request.head) {
             return self.begin_permission(client, &request);

@@ -66,7 +66,7 @@ impl Exchange {
         let token = agent.token.clone().ok().flatten();
         match access {
             Ok(_) if client.leaving => {
-                self.refuse_registration(client, agent, Refusal::Plain(Reason::Draining))
+                self.refuse_registration(client, agent, Refusal::Plain(Reason::Draining));
             }
             Ok(access) => {
                 self.registration =

@@ -211,7 +211,9 @@ fn misspelling(Revocation { of, name, .. }: &Revocation, objects: &Registry) -> 
             &lowercase
         }
         Revoked::Subject if plain.contains('@') => plain,
-        _ => text.trim_matches(is_wrapper),
+        Revoked::Token | Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => {
+            text.trim_matches(is_wrapper)
+        }
     };
     (meant != text).then(|| format!("revoke {meant} instead"))
 }

@@ -129,7 +129,7 @@ impl Authorizer {
     ) {
         match self.passwords.check(cx.now, check, request) {
             Progress::Decided(result) => {
-                cx.decide(request.0, &Decision::Password(request.1, result))
+                cx.decide(request.0, &Decision::Password(request.1, result));
             }
             Progress::Waiting(check) => {
                 cx.actions.extend(check.map(|it| ToDriver::CheckPassword(it).send()));
