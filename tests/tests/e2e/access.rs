@@ -4,6 +4,7 @@ use super::tokens::{Folder, KEY, own};
 use data_encoding::BASE64;
 use pico_sim::e2e::{Agent, Client, Response, Runtime, Server, Service, until};
 use pico_sim::laws::passwords::{ANN, basic};
+use std::net::Ipv4Addr;
 
 pico_sim::once!(
     custom_domain_takes_precedence_over_subdomain_routing,
@@ -13,6 +14,8 @@ pico_sim::once!(
     network_rules_use_x_forwarded_for_from_trusted_proxies,
     basic_auth_is_enforced_and_credentials_are_not_forwarded,
     rules_are_reloaded_and_an_invalid_file_keeps_the_old_rules,
+    denylist_file_is_reloaded_and_an_invalid_one_keeps_the_old_networks,
+    client_token_passes_a_login_while_other_endpoints_stay_open,
     a_node_and_an_agent_accept_htpasswd_files,
     removed_password_is_rejected_even_if_another_file_fails_to_reload,
 );
@@ -202,6 +205,40 @@ fn rules_are_reloaded_and_an_invalid_file_keeps_the_old_rules(on: &Runtime) {
     server.process.hang_up();
     until("401", || ask(&mut client, &one) == 401);
     until_counted(&server, 0);
+}
+
+fn denylist_file_is_reloaded_and_an_invalid_one_keeps_the_old_networks(on: &Runtime) {
+    let folder = Folder::new();
+    let many: Vec<_> = (0..199_999_u32).map(|it| Ipv4Addr::from(it * 2).to_string()).collect();
+    let many = many.join("\n");
+    folder.write("banned", &many);
+    let rule = "- {endpoint: a, networks: 127.0.0.0/8, deny-networks-file: banned}\n";
+    let mut server = Server::start(on, &["--proxy.endpoints-file", &folder.write("rules", rule)]);
+    let mut client = server.client();
+    assert_eq!(ask(&mut client, ""), 502);
+    folder.write("banned", &format!("{many}\n127.0.0.0/24 ; loopback\n"));
+    server.process.hang_up();
+    until("403", || ask(&mut client, "") == 403);
+    folder.write("banned", "<html>");
+    server.process.hang_up();
+    server.process.wait_for("the reload error", |line| line.contains("line 1: ").then_some(()));
+    assert_eq!(ask(&mut client, ""), 403);
+    until_counted(&server, 1);
+}
+
+fn client_token_passes_a_login_while_other_endpoints_stay_open(on: &Runtime) {
+    let folder = Folder::new();
+    let rules = folder.write("rules", "- {endpoint: a, allow: '*@x.org'}\n");
+    let keys = folder.write("keys", KEY);
+    let server =
+        Server::start(on, &["--proxy.endpoints-file", &rules, "--upstream.auth.keys-file", &keys]);
+    for (audience, endpoint, status) in
+        [("pico-proxy", "a", 502), ("pico-proxy", "b", 403), ("pico-upstream", "a", 401)]
+    {
+        let header = format!("authorization: Bearer {}\r\n", own(audience, &[endpoint], 600));
+        assert_eq!(ask(&mut server.client(), &header), status, "{audience} {endpoint}");
+    }
+    assert_eq!(server.client().call("GET", "/", "b", "").code(), "no_upstream");
 }
 
 fn a_node_and_an_agent_accept_htpasswd_files(on: &Runtime) {

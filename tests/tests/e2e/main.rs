@@ -70,6 +70,7 @@ mod tls_agent;
 mod tls_programs;
 mod tls_status;
 mod tls_switch;
+mod token_checks;
 mod tokens;
 mod tokens_switch;
 mod traffic;

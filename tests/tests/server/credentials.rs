@@ -6,7 +6,7 @@ use crate::server::cluster_queries::{response, settings};
 use crate::server::history_kit::story;
 use crate::server::kit::{Agent, At, Rig};
 use crate::server::management_kit::{
-    UNIX, backup, exchange, managed, ok, restore, send, set_clock,
+    UNIX, backup, call, exchange, managed, ok, restore, send, set_clock,
 };
 use crate::server::mesh::Mesh;
 use pico_core::auth::{EndpointPattern, Grant, RevokedName};
@@ -15,7 +15,7 @@ use pico_core::host::{Address, Host as _, Port};
 use pico_core::id::{Boot, WorkerId};
 use pico_core::internal::records::Kind;
 use pico_core::internal::server::{Message, ToNode};
-use pico_core::routing::{Change, Place, Upstream};
+use pico_core::routing::{Change, Place, PublicUrl, Upstream};
 use pico_core::server::Settings;
 use serde_json::Value;
 use std::time::Duration;
@@ -123,6 +123,35 @@ fn credential_allows_only_its_endpoints_and_its_scope() {
 }
 
 #[test]
+fn credential_reaches_below_no_name_of_another_tenant() {
+    let (public_url, tokens) = (PublicUrl::parse("https://*.pico.test"), ALL.into());
+    let settings = Settings { public_url, tokens, agents_at_proxy: true, ..settings(0) };
+    let (rig, flat) = (&mut managed(Rig::with(2, settings)), &mut node(1, &ALL));
+    // Without a public URL, a dot has no meaning.
+    let (stored, path) = create(flat, r#"{"endpoints": ["acme-x.*"]}"#);
+    restore(rig, &backup(flat));
+    let names = ["acme-x.bob", "acme-x.acme-y.bob", "acme-x.acme", "acme-x.acme-y"];
+    assert_eq!(names.map(|name| register(rig, name, &stored)), [403, 403, 101, 101]);
+    assert!(ok(rig, &format!("GET {path}"), "")["warnings"].to_string().contains("subdomain"));
+    let (token, _) = create(rig, r#"{"scope": "manage"}"#);
+    for (pattern, expected) in [
+        ("acme-x.bob", 400),
+        ("acme-*.bob", 400),
+        ("acme-x.*", 400),
+        ("acme-x.acme*", 400),
+        ("acme*", 400),
+        ("acme-*.acme", 201),
+        ("acme-x.acme-*", 201),
+    ] {
+        let at = create_as(rig, &token, &format!(r#"{{"endpoints": ["{pattern}"]}}"#));
+        assert_eq!(response(rig, at).0, expected, "{pattern}");
+    }
+    let at = rig.accept(0, Port::Admin);
+    rig.receive(at, request(&token).replace("/tenants/acme", "/rules/acme-x.bob").as_bytes());
+    assert_eq!(status(rig, at), 403);
+}
+
+#[test]
 fn credential_expires_only_if_it_has_a_lifetime() {
     let rig = &mut node(0, &ALL);
     let ((short, _), (long, _)) = (create(rig, r#"{"lifetime": 2}"#), create(rig, ""));
@@ -154,6 +183,65 @@ fn revocations_apply_to_credentials() {
         ok(rig, &format!("POST /revocations?{query}"), "");
         assert!(!is_open(rig, &mut agent));
         assert_eq!(register(rig, "acme", &token), expected);
+        let listed = &ok(rig, "GET /tenants/acme/credentials", "")["credentials"][0];
+        assert_eq!(listed["revoked"], expected == 401);
+        assert!(listed["warnings"].to_string().contains("is revoked"), "{listed}");
+    }
+}
+
+#[test]
+fn revocation_covers_a_credential_from_a_clock_that_was_ahead() {
+    for (query, expected) in [("subject=acme", 401), ("endpoint=acme", 403)] {
+        for ahead in [30, 86_400] {
+            let rig = &mut node(0, &ALL);
+            set_clock(rig, UNIX + ahead);
+            let (token, _) = create(rig, "");
+            set_clock(rig, UNIX);
+            ok(rig, &format!("POST /revocations?{query}"), "");
+            for now in [UNIX + 1, UNIX + ahead + 100] {
+                set_clock(rig, now);
+                assert_eq!(register(rig, "acme", &token), expected, "{query} {ahead} {now}");
+            }
+            let (later, _) = create(rig, "");
+            assert_eq!(register(rig, "acme", &later), 101);
+        }
+    }
+}
+
+#[test]
+fn only_a_temporary_revocation_lapses_and_a_corrected_clock_restores_it() {
+    for (lasts, afterwards) in [("&lasts=60", 101), ("", 401)] {
+        let rig = &mut node(0, &ALL);
+        let (token, path) = create(rig, "");
+        ok(rig, &format!("POST /revocations?subject=acme{lasts}"), "");
+        for (now, expected) in [(UNIX + 20 * 366 * 86_400, afterwards), (UNIX + 1, 401)] {
+            set_clock(rig, now);
+            assert_eq!(register(rig, "acme", &token), expected, "{lasts} {now}");
+            assert_eq!(ok(rig, &format!("GET {path}"), "")["revoked"], expected == 401);
+        }
+    }
+}
+
+#[test]
+fn revocation_that_evidently_misses_its_target_is_refused() {
+    let rig = &mut node(0, &ALL);
+    let (_, path) = create(rig, "");
+    let id = format!("token=+{}", path.rsplit('/').next().unwrap().to_uppercase());
+    for query in [
+        "subject=Acme",
+        "subject=acme+",
+        "subject=*@example.com",
+        "subject=group:sales",
+        "subject=Ann+%3Cann@example.com%3E",
+        "subject=mailto:ann@example.com",
+        "subject=%E2%80%9Cann@example.com%E2%80%9D",
+        &id,
+    ] {
+        assert_eq!(call(rig, &format!("POST /revocations?{query}"), "").0, 400, "{query}");
+        ok(rig, &format!("POST /revocations?{query}&issuer=a"), "");
+    }
+    for subject in ["Bob", "Ann+Lee", "system:serviceaccount:ci:acme", "Ann@Example.com"] {
+        ok(rig, &format!("POST /revocations?subject={subject}"), "");
     }
 }
 
@@ -360,6 +448,20 @@ fn tunnel_limit_lets_an_agent_replace_only_an_unresponsive_tunnel() {
     assert_eq!(register(rig, "acme-a", "-"), 429);
     rig.lose(second);
     assert_eq!(register(rig, "acme-a", "-"), 101);
+}
+
+#[test]
+fn shortcut_takes_no_tunnel_of_a_tenants_limit() {
+    let settings = Settings { tokens: vec![Port::Admin], shortcut_requests: 3, ..settings(0) };
+    let field = format!("-\r\nX-Pico-Shortcut: {:016x} {:016x}", settings.boot.0, 99);
+    let rig = &mut managed(Rig::with(2, settings));
+    for (limits, expected) in [("endpoints", 101), ("tunnels", 429)] {
+        ok(rig, "PUT /tenants/acme", &format!(r#"{{"limits": {{"{limits}": 1}}}}"#));
+        let shortcut = handshake(rig, Port::Upstream, "acme", &field);
+        assert_eq!(status(rig, shortcut), expected, "{limits}");
+    }
+    let agent = handshake(rig, Port::Upstream, "acme", "-");
+    assert_eq!(status(rig, agent), 101);
 }
 
 #[test]

@@ -196,6 +196,34 @@ fn concurrent_changes_keep_the_restrictions_of_both_sides() {
 }
 
 #[test]
+fn concurrent_denylists_are_joined() {
+    let (mut one, mut other, _) = partitioned();
+    ok(&mut one, "PUT /rules/acme-api", r#"{"deny-networks": "192.0.2.0/24"}"#);
+    ok(&mut other, "PUT /rules/acme-api", r#"{"deny-networks": "10.0.0.0/8"}"#);
+    exchange(&mut one, &mut other);
+    let rule = ok(&mut one, "GET /rules/acme-api", "");
+    assert_eq!(rule["deny-networks"], json!(["10.0.0.0/8", "192.0.2.0/24"]));
+}
+
+#[test]
+fn rule_that_leaves_an_endpoint_open_has_a_warning() {
+    let rig = &mut node(0);
+    let wide = r#"{"users": ["ann:pw"], "networks": "10.0.0.0/8"}"#;
+    for (name, rule, expected) in [
+        ("acme-*", wide, Some("does not apply to acme")),
+        ("acme", wide, None),
+        ("acme-*", wide, None),
+        ("acme-a", r#"{"methods": "GET"}"#, Some("drops its password and networks")),
+        ("acme-a", r#"{"users": ["bob:pw"]}"#, Some("drops its networks")),
+        ("acme-a", wide, None),
+    ] {
+        let warnings = ok(rig, &format!("PUT /rules/{name}"), rule)["warnings"].to_string();
+        assert_eq!(warnings.contains("the rule for"), expected.is_some(), "{warnings}");
+        assert!(expected.is_none_or(|it| warnings.contains(it)), "{warnings}");
+    }
+}
+
+#[test]
 fn removal_on_a_node_that_missed_the_grant_is_not_lost() {
     let (mut one, mut other, _) = partitioned();
     ok(&mut one, "PATCH /tenants/acme", r#"{"suspended": true}"#);

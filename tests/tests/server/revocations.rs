@@ -64,18 +64,19 @@ fn control_plane(tokens: &[Port]) -> Node {
 }
 
 #[test]
-fn the_verifier_receives_each_unexpired_revocation_once() {
-    for (tokens, expected) in [(&[Port::Proxy][..], &[20, 30, 50][..]), (&[], &[])] {
-        let mut node = control_plane(tokens);
-        let mut sent = Vec::new();
-        for (now, until) in [(10, 10), (10, 20), (10, 20), (10, 30), (40, 30), (40, 50)] {
-            sent.extend(feed(&mut node, Input::Wall(Wall::from_unix(now))));
-            let revoked = Message::Node(ToNode::Revoked(subject("ci", until)));
-            sent.extend(feed(&mut node, Input::Letter(revoked)));
-        }
-        let added = expected.iter().map(|until| Change::Add(subject("ci", *until)));
-        assert_eq!(changes(&sent), added.collect::<Vec<_>>());
+fn the_verifier_enforces_a_revocation_while_the_clock_precedes_its_expiry() {
+    let revocation = subject("ci", 20);
+    let (add, remove) = (Change::Add(revocation.clone()), Change::Remove(revocation.clone()));
+    let mut node = control_plane(&[Port::Proxy]);
+    // The node starts with a clock that is ahead.
+    for (now, expected) in [(99, Some(&remove)), (10, Some(&add)), (19, None), (20, Some(&remove))]
+    {
+        let mut sent = feed(&mut node, Input::Wall(Wall::from_unix(now)));
+        let revoked = Message::Node(ToNode::Revoked(revocation.clone()));
+        sent.extend(feed(&mut node, Input::Letter(revoked)));
+        assert_eq!(changes(&sent), Vec::from_iter(expected.cloned()), "{now}");
     }
+    assert_eq!(changes(&feed(&mut control_plane(&[]), request(revocation))), []);
 }
 
 #[test]
@@ -95,9 +96,14 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
     assert!(matches!(response, Response::Json(503, _)));
     feed(&mut node, removal("7"));
     assert_eq!(changes(&feed(&mut node, request(subject("a", 99)))).len(), 1);
-    assert_eq!(changes(&feed(&mut node, Input::Wall(Wall::from_unix(10)))), []);
-    let swapped = [Change::Add(subject("b", 99)), Change::Remove(subject("0", 10))];
-    assert_eq!(changes(&feed(&mut node, request(subject("b", 99)))), swapped);
+    assert_eq!(
+        changes(&feed(&mut node, Input::Wall(Wall::from_unix(10)))),
+        [Change::Remove(subject("0", 10))]
+    );
+    assert_eq!(
+        changes(&feed(&mut node, request(subject("b", 99)))),
+        [Change::Add(subject("b", 99))]
+    );
 }
 
 #[test]
@@ -236,6 +242,26 @@ fn revoking_a_subject_affects_only_the_named_issuer() {
         assert_eq!(call(&mut rig, "DELETE /revocations?subject=ci&issuer=a").0, status);
     }
     assert_eq!(call(&mut rig, "GET /status/revocations").1["revocations"], first["revocations"]);
+}
+
+#[test]
+fn address_is_revoked_and_restored_in_any_letter_case() {
+    let long = "FIRSTNAME.LASTNAME@A-SUBSIDIARY-OF.EXAMPLE.COM";
+    for (held, typed) in [
+        ("ann@example.com", "Ann@Example.com"),
+        ("Ann@Example.com", "ANN@EXAMPLE.COM"),
+        (&long.to_lowercase(), long),
+        (long, &long.to_lowercase()),
+    ] {
+        let mut rig = rig();
+        let [open, other] =
+            [held, "bob@example.com"].map(|it| tunnel(&mut rig, 1, grant(it, "a", 0)));
+        let (_, body) = call(&mut rig, &format!("POST /revocations?subject={typed}"));
+        assert_eq!(body["tunnels"], 1, "{typed}: {body}");
+        assert!(is_closed(&mut rig, open) && !is_closed(&mut rig, other), "{typed}");
+        assert_eq!(call(&mut rig, &format!("DELETE /revocations?subject={held}")).0, 200);
+        assert_eq!(call(&mut rig, "GET /status/revocations").1["total"], 0);
+    }
 }
 
 #[test]

@@ -11,7 +11,7 @@ use pico_core::endpoints::{PathPattern, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::Boot;
-use pico_core::internal::rules::{Authentication, Rule, Rules};
+use pico_core::internal::rules::{Authentication, NetworkSet, Rule, Rules};
 use pico_core::internal::server::Options;
 use pico_core::quotas::Quota;
 use pico_core::routing::Hosts;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The rows that depend on the transport, the agent or an overloaded node, or that refuse nothing.
-const TESTED_ELSEWHERE: [&str; 16] = [
+const TESTED_ELSEWHERE: [&str; 18] = [
     "proxy.tls.cert",
     "proxy.tls.client-ca",
     "proxy.proxy-protocol",
@@ -36,7 +36,9 @@ const TESTED_ELSEWHERE: [&str; 16] = [
     "admin.tls.cert",
     "admin.tls.client-ca",
     "cluster.keys",
+    "deny-networks-file",
     "service.access.networks",
+    "service.access.deny-networks",
     "service.access.users-file",
     "service.access.private",
 ];
@@ -92,6 +94,10 @@ impl Guarded {
             "admin.auth.keys-file" => settings.tokens.push(Port::Admin),
             "admin.allowed-hosts" => options.admin_hosts = Some(Vec::new()),
             "networks" => rule.networks.push("198.51.100.0/24".parse().unwrap()),
+            "deny-networks" => {
+                rule.networks.push("0.0.0.0/0".parse().unwrap());
+                rule.deny_networks.push(NetworkSet::new(vec!["0.0.0.0/1".parse().unwrap()]));
+            }
             "access" => rule.authentication = Authentication::Basic(Users::default()),
             "methods" => rule.methods.push(Method::POST),
             "paths" => rule.paths.push(PathPattern::parse("/other").unwrap()),

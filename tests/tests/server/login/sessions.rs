@@ -187,10 +187,14 @@ fn exemptions_depend_only_on_the_routed_path_and_on_the_preflight_setting() {
 }
 
 #[test]
-fn token_admits_a_program_only_if_the_port_verifies_tokens() {
+fn token_admits_a_program_only_if_the_node_verifies_tokens() {
     let own = "X-Pico-Authorization: Bearer t\r\n";
     let usual = "Authorization: Bearer t\r\n";
     let mut world = World::new();
+    accept_tokens(&mut world);
+    assert_eq!([own, usual].map(|it| world.ask(GET, it).status()), [401, 401]);
+
+    let mut world = World::with(|settings, _| settings.tokens = vec![Port::Admin]);
     accept_tokens(&mut world);
     assert_eq!([own, usual].map(|it| world.ask(GET, it).status()), [401, 401]);
 
@@ -349,6 +353,7 @@ fn revocation_ends_earlier_sessions_and_their_websockets_on_all_nodes() {
     for (of, name, applies) in [
         (Revoked::Subject, name("id-Ann"), true),
         (Revoked::Subject, name("Ann@example.com"), true),
+        (Revoked::Subject, name("ANN@Example.com"), true),
         (Revoked::Subject, name("ann@example.com").with_issuer(&name(ISSUER)), true),
         (Revoked::Endpoint, name("app"), true),
         (Revoked::Subject, name("id-Ann").with_issuer(&name("https://other.test")), false),
