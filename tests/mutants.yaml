@@ -552,7 +552,7 @@
   replace: let _ = (worker, message);
   killed-by: { tests: [server::calls] }
 - name: response-from-another-worker-is-lost
-  file: core/src/server/worker/mod.rs
+  file: core/src/server/worker/dispatch.rs
   find: "ToWorker::CalleeEvent { call, word } => self.callee_event(call, word),"
   replace: "ToWorker::CalleeEvent { .. } => {}"
   killed-by: { tests: [server::calls] }
@@ -853,9 +853,9 @@
   replace: endpoint.encode().as_str().as_bytes()[..0].into()
   killed-by: { tests: [server::fairness] }
 - name: each-unknown-endpoint-gets-a-share-of-the-verifier
-  file: core/src/server/worker/checks.rs
-  find: owner.filter(|_| !unknown)
-  replace: owner.filter(|_| !unknown || port == Port::Proxy)
+  file: core/src/server/worker/dispatch.rs
+  find: "if !is_routed(id))"
+  replace: "if !is_routed(id) && port != Port::Proxy)"
   killed-by: { tests: [server::fairness] }
 - name: a-node-that-failed-is-not-avoided
   file: core/src/server/worker/links.rs
@@ -1253,8 +1253,8 @@
   killed-by: { tests: [e2e::forward::sockets::tokio::peer_that_leaves] }
 - name: reload-keeps-a-denied-tcp-client
   file: core/src/agent/calls/mod.rs
-  find: "!rule.allows_client(call.tcp_client)"
-  replace: "false && rule.allows_client(call.tcp_client)"
+  find: "rule.check_client(call.tcp_client).is_err()"
+  replace: "rule.check_client(call.tcp_client).is_err() && false"
   killed-by: { tests: [agent::tcp] }
 - name: a-half-closed-tcp-connection-is-closed
   file: core/src/protocols/tcp/stream.rs
@@ -1272,14 +1272,14 @@
   replace: let (input, outbox) = (BytesMut::new(), http.into_raw().1);
   killed-by: { simulator: run --scenario tcp-ways }
 - name: open-connections-keep-the-old-rules
-  file: core/src/server/connection.rs
-  find: admission.snapshot = Arc::clone(snapshot);
-  replace: let _ = admission;
+  file: core/src/server/worker/connections.rs
+  find: "admission.snapshot = Arc::clone(snapshot);"
+  replace: "let _ = admission;"
   killed-by: { simulator: run --scenario changing-rules }
 - name: open-connections-keep-the-old-registry
-  file: core/src/server/connection.rs
-  find: self.registry != snapshot.registry.serial
-  replace: self.registry > snapshot.registry.serial
+  file: core/src/server/worker/connections.rs
+  find: "self.registry != snapshot.registry.serial"
+  replace: "self.registry > snapshot.registry.serial"
   killed-by: { tests: [server::managed_rules] }
 - name: older-entry-nodes-bypass-managed-rules
   file: core/src/server/tunnel/inbound.rs
@@ -1437,8 +1437,8 @@
   killed-by: { tests: [server::tcp] }
 - name: wildcard-covers-foreign-subdomains
   file: core/src/server/access.rs
-  find: self.subdomains && self.grant
-  replace: false && self.subdomains && self.grant
+  find: "self.subdomains && self.principal"
+  replace: "false && self.subdomains && self.principal"
   killed-by: { tests: [server::tokens] }
 
 # Credentials
@@ -1473,13 +1473,13 @@
   replace: "issued < tenant.deleted"
   killed-by: { tests: [server::credentials] }
 - name: deleted-credential-stays-cached
-  file: core/src/server/worker/tokens.rs
+  file: core/src/server/worker/authorizer/tokens.rs
   find: "!is_match(access.grant())"
   replace: "!is_match(access.grant()) || true"
   killed-by: { tests: [server::credentials] }
 - name: suspension-misses-tunnels-without-tokens
-  file: core/src/server/worker/tenant_access.rs
-  find: "self.revocations.holders.add_tunnel(conn, endpoint);"
+  file: core/src/server/worker/authorizer/tenants.rs
+  find: "self.holders.add_tunnel(conn, endpoint);"
   replace: ""
   killed-by: { tests: [server::credentials] }
 - name: tenant-limit-ignores-handshakes
@@ -1495,9 +1495,9 @@
   replace: "revocation.at.saturating_add(shift.min(1))"
   killed-by: { tests: [server::clocks] }
 - name: doubtful-revocation-is-confirmed
-  file: core/src/server/node/admin.rs
-  find: "clocks.uncovered(added)"
-  replace: "clocks.uncovered(added).filter(|_| false)"
+  file: core/src/server/node/revocations/requests.rs
+  find: "clocks.uncovered(&revocation)"
+  replace: "clocks.uncovered(&revocation).filter(|_| false)"
   killed-by: { tests: [server::clocks] }
 - name: half-of-the-clocks-is-a-majority
   file: core/src/server/node/clocks.rs
@@ -1612,8 +1612,8 @@
   killed-by: { tests: [server::scopes] }
 - name: tenant-api-is-served-at-every-host
   file: core/src/server/client/exchange/api.rs
-  find: "endpoint == Err(Reason::MissingEndpoint)"
-  replace: "endpoint != Err(Reason::Internal)"
+  find: "(head) == Err(Reason::MissingEndpoint)"
+  replace: "(head) != Err(Reason::Internal)"
   killed-by: { tests: [server::scopes] }
 - name: history-of-a-deleted-tenant-returns
   file: core/src/cluster/history/store.rs
@@ -1655,9 +1655,9 @@
   replace: "tenant.suspended"
   killed-by: { tests: [server::management] }
 - name: deleted-rule-merges-as-unrestricted
-  file: core/src/cluster/management/rule.rs
-  find: "later.zip(earlier)"
-  replace: "Some((later.unwrap_or_default(), earlier.unwrap_or_default()))"
+  file: core/src/cluster/management/objects.rs
+  find: "let rule = later.zip(earlier)"
+  replace: "let rule = Some((later.unwrap_or_default(), earlier.unwrap_or_default()))"
   killed-by: { tests: [server::management] }
 - name: unchanged-object-is-not-written
   file: core/src/server/management/transaction.rs
@@ -1670,9 +1670,9 @@
   replace: "it.epoch >= entry.generation"
   killed-by: { tests: [server::management] }
 - name: change-is-confirmed-before-workers-enforce-it
-  file: core/src/server/management/machine.rs
-  find: "is_enforced && change.pushes == 0"
-  replace: "change.pushes == 0"
+  file: core/src/server/node/confirmations.rs
+  find: "it.objects >= objects && "
+  replace: ""
   killed-by: { tests: [server::management] }
 - name: node-serves-without-the-objects
   file: core/src/server/management/machine.rs
@@ -1712,9 +1712,9 @@
   replace: '!head.fields.all("origin").all(|it| is_own(it) || !it.is_empty())'
   killed-by: { tests: [server::login] }
 - name: websocket-outlives-the-removal-of-its-user
-  file: core/src/server/worker/logins.rs
-  find: self.logins.holders.insert(conn);
-  replace: self.logins.holders.remove(&conn);
+  file: core/src/server/worker/authorizer/holders.rs
+  find: "self.sessions.insert(conn);"
+  replace: ""
   killed-by: { tests: [server::login] }
 
 # Private links and allow lists on the agent
@@ -1724,9 +1724,9 @@
   replace: "&& !is_same_origin(fields) && false"
   killed-by: { tests: [agent::gates] }
 - name: removed-user-keeps-open-websockets
-  file: core/src/agent/gate.rs
-  find: "=> allow.allows(user),"
-  replace: "=> allow.allows(user) || true,"
+  file: core/src/agent/calls/access.rs
+  find: "Some(Visitor::User(user))) => allow.allows(user),"
+  replace: "Some(Visitor::User(user))) => allow.allows(user) || true,"
   killed-by: { tests: [agent::gates] }
 
 # Shutdown during an outage
@@ -1777,3 +1777,339 @@
   find: if client.admission.is_full() {
   replace: if false {
   killed-by: { tests: [server::quotas] }
+
+# Admission
+- name: admin-port-serves-every-host
+  file: core/src/server/admit.rs
+  find: "rebinding::is_allowed(head, names)"
+  replace: "rebinding::is_allowed(head, names) || true"
+  killed-by: { tests: [server::ways_in] }
+- name: port-requires-no-token
+  file: core/src/server/admit.rs
+  find: "is_required.then("
+  replace: "(is_required && false).then("
+  killed-by: { tests: [server::ways_in] }
+- name: link-accepts-every-path
+  file: core/src/server/admit.rs
+  find: "request.head.target() != LINK_PATH.as_bytes()"
+  replace: "false && (request.head.target() != LINK_PATH.as_bytes())"
+  killed-by: { tests: [server::link_handshake] }
+- name: link-needs-no-instance-id
+  file: core/src/server/admit.rs
+  find: "node::read_boot(&request.head.fields).ok_or(Reason::BadRequest)?;"
+  replace: ""
+  killed-by: { tests: [server::link_handshake] }
+- name: browser-can-query-a-node
+  file: core/src/server/admit.rs
+  find: "let allowed = if is_browser {"
+  replace: "let allowed = if is_browser && false {"
+  killed-by: { tests: [server::admission] }
+- name: node-queries-are-unlimited
+  file: core/src/server/admit.rs
+  find: "self.full.is_some() || self.limit_reached"
+  replace: "self.full.is_some()"
+  killed-by: { tests: [server::gossip_sync] }
+- name: browser-can-open-a-tunnel
+  file: core/src/server/admit.rs
+  find: "if fields.get(\"origin\").is_some() {"
+  replace: "if false {"
+  killed-by: { tests: [server::register] }
+- name: tunnel-handshake-can-have-a-body
+  file: core/src/server/admit.rs
+  find: "framing::upgrade_body_length(fields) > 0"
+  replace: "false && (framing::upgrade_body_length(fields) > 0)"
+  killed-by: { tests: [server::register] }
+- name: draining-node-accepts-tunnels
+  file: core/src/server/admit.rs
+  find: "} else if self.draining {"
+  replace: "} else if false {"
+  killed-by: { tests: [server::register] }
+- name: full-node-accepts-tunnels
+  file: core/src/server/admit.rs
+  find: "self.full.map_or(Ok(answer), Err)"
+  replace: "Ok(answer)"
+  killed-by: { tests: [server::link_handshake] }
+- name: relayed-call-can-name-two-endpoints
+  file: core/src/server/admit.rs
+  find: "(Some(value), None) =>"
+  replace: "(Some(value), _) =>"
+  killed-by: { tests: [server::links] }
+- name: relayed-call-can-change-its-protocol
+  file: core/src/server/admit.rs
+  find: "if is_match {"
+  replace: "if is_match || true {"
+  killed-by: { tests: [server::tcp] }
+- name: connections-are-never-dropped
+  file: core/src/server/admit.rs
+  find: "&& port != Port::Admin {"
+  replace: "&& false {"
+  killed-by: { tests: [server::ways_in] }
+- name: private-endpoint-needs-no-tokens
+  file: core/src/server/admit/registration.rs
+  find: "if is_private && !self"
+  replace: "if false && is_private && !self"
+  killed-by: { tests: [server::tcp] }
+- name: registration-path-hides-the-endpoint-header
+  file: core/src/server/admit/registration.rs
+  find: "&& !self.options.selects_by_header(&head.fields)"
+  replace: ""
+  killed-by: { tests: [server::register] }
+- name: full-node-serves-requests
+  file: core/src/server/admit/endpoint.rs
+  find: "match self.full {"
+  replace: "match self.full.filter(|_| false) {"
+  killed-by: { tests: [server::ways_in] }
+- name: pending-node-serves-requests
+  file: core/src/server/admit/endpoint.rs
+  find: "self.snapshot.registry.is_pending"
+  replace: "false && (self.snapshot.registry.is_pending)"
+  killed-by: { tests: [server::managed_rules] }
+- name: suspended-endpoint-serves-requests
+  file: core/src/server/admit/endpoint.rs
+  find: "self.snapshot.registry.suspends(endpoint)"
+  replace: "false && (self.snapshot.registry.suspends(endpoint))"
+  killed-by: { tests: [server::managed_rules] }
+- name: passthrough-endpoint-serves-plain-requests
+  file: core/src/server/admit/endpoint.rs
+  find: "!is_tcp && self.snapshot"
+  replace: "false && self.snapshot"
+  killed-by: { tests: [server::ways_in] }
+- name: tcp-client-passes-methods-and-paths
+  file: core/src/server/admit/endpoint.rs
+  find: "return Err(Refusal::ByRule((Reason::Forbidden, None)));"
+  replace: "return Ok(());"
+  killed-by: { tests: [server::ways_in] }
+- name: override-headers-pass-a-path-rule
+  file: core/src/server/admit/endpoint.rs
+  find: "strip_overrides(&mut head.fields);"
+  replace: ""
+  killed-by: { tests: [e2e::access] }
+- name: addresses-have-no-rate-limit
+  file: core/src/server/admit/endpoint.rs
+  find: "self.settings.quotas.get(Quota::AddressRequests)?;"
+  replace: "None::<()>?;"
+  killed-by: { tests: [server::ways_in] }
+- name: every-path-is-public
+  file: core/src/server/admit/credentials.rs
+  find: "is_preflight || rule.has_public_path(head)"
+  replace: "is_preflight || !rule.public_paths.is_empty()"
+  killed-by: { tests: [server::managed_rules] }
+- name: public-path-receives-the-password
+  file: core/src/server/admit/credentials.rs
+  find: "rule.strip_password(&mut head.fields);"
+  replace: ""
+  killed-by: { tests: [server::managed_rules] }
+- name: wrong-password-is-accepted
+  file: core/src/server/admit/credentials.rs
+  find: "Err(Refusal::ByRule(basic_challenge(endpoint.as_str())))"
+  replace: "Ok(Credentials::NotRequired)"
+  killed-by: { tests: [server::ways_in] }
+- name: service-receives-the-password
+  file: core/src/server/admit/credentials.rs
+  find: "if !is_own {"
+  replace: "if false {"
+  killed-by: { tests: [e2e::access] }
+- name: tcp-client-passes-a-login
+  file: core/src/server/admit/credentials.rs
+  find: "if let Credentials::Login(token) = required {"
+  replace: "if let Credentials::Login(None) = required {\n return Ok(Credentials::NotRequired);\n }\n if let Credentials::Login(token) = required {"
+  killed-by: { tests: [server::login] }
+- name: login-accepts-tokens-only-if-the-port-requires-them
+  file: core/src/server/admit/credentials.rs
+  find: "*port != Port::Admin"
+  replace: "*port == Port::Proxy"
+  killed-by: { tests: [e2e::access] }
+- name: browser-can-open-a-tcp-connection
+  file: core/src/server/admit/tcp.rs
+  find: "request.head.fields.get(\"origin\").is_some()"
+  replace: "false && (request.head.fields.get(\"origin\").is_some())"
+  killed-by: { tests: [server::admission] }
+- name: other-origin-can-use-a-session
+  file: core/src/server/admit/login.rs
+  find: "session.filter(|_| !is_foreign)"
+  replace: "session"
+  killed-by: { tests: [server::login] }
+- name: other-origin-can-log-a-user-out
+  file: core/src/server/admit/login.rs
+  find: "Some(site)) if site.is_foreign(head) =>"
+  replace: "Some(site)) if site.is_foreign(head) && false =>"
+  killed-by: { tests: [server::login] }
+- name: service-receives-the-session-cookie
+  file: core/src/server/admit/login.rs
+  find: "cookie::strip_request(&mut head.fields);"
+  replace: ""
+  killed-by: { tests: [server::login] }
+- name: every-network-is-allowed
+  file: core/src/access/endpoints/rule.rs
+  find: "if is_allowed &&"
+  replace: "if (is_allowed || true) &&"
+  killed-by: { tests: [server::ways_in] }
+- name: allowlist-wins-over-the-denylist
+  file: core/src/access/endpoints/rule.rs
+  find: "!self.deny_networks.iter().any(denies)"
+  replace: "!(self.networks.is_empty() && self.deny_networks.iter().any(denies))"
+  killed-by: { tests: [server::ways_in] }
+- name: every-path-is-allowed
+  file: core/src/access/endpoints/rule.rs
+  find: "!self.paths.is_empty() && !paths"
+  replace: "false && !paths"
+  killed-by: { tests: [server::ways_in] }
+- name: every-method-is-allowed
+  file: core/src/access/endpoints/rule.rs
+  find: "!self.methods.is_empty() && method"
+  replace: "false && method"
+  killed-by: { tests: [server::ways_in] }
+- name: shortcut-takes-a-tenants-tunnel
+  file: core/src/server/tunnel/agent/opening.rs
+  find: "|it| it.tunnels.is_some()"
+  replace: "|_| false"
+  killed-by: { tests: [server::credentials] }
+
+# Grants and revocations
+- name: token-covers-every-endpoint
+  file: core/src/access/auth.rs
+  find: "covers && !self.revokes(endpoint)"
+  replace: "(covers || true) && !self.revokes(endpoint)"
+  killed-by: { tests: [server::tokens] }
+- name: pattern-ignores-the-text-after-its-wildcard
+  file: core/src/access/auth.rs
+  find: "rest.ends_with(back)"
+  replace: "rest.ends_with(back) || true"
+  killed-by: { tests: [server::admission] }
+- name: pattern-can-name-a-foreign-parent
+  file: core/src/access/auth.rs
+  find: "is_covered(self) && parent.is_none_or("
+  replace: "is_covered(self) && parent.filter(|_| false).is_none_or("
+  killed-by: { tests: [server::credentials] }
+- name: pattern-can-exceed-its-grant
+  file: core/src/access/auth.rs
+  find: "|it| it.covers(pattern)"
+  replace: "|it| it.covers(pattern) || true"
+  killed-by: { tests: [server::credentials] }
+- name: stored-credential-exceeds-its-tenant
+  file: core/src/access/auth/principal.rs
+  find: "!= Some(name)"
+  replace: "!= Some(name) && false"
+  killed-by: { tests: [server::credentials] }
+- name: revocation-applies-to-later-tokens
+  file: core/src/access/auth/index.rs
+  find: "earliest <= u64::from(latest.at)"
+  replace: "earliest < u64::MAX"
+  killed-by: { tests: [server::credentials] }
+- name: revocation-misses-tokens-of-its-own-second
+  file: core/src/access/auth/index.rs
+  find: "earliest <= u64::from(latest.at)"
+  replace: "earliest < u64::from(latest.at)"
+  killed-by: { tests: [server::credentials] }
+- name: revocation-applies-to-every-issuer
+  file: core/src/access/auth/revocation.rs
+  find: "is_named && self.name.issuer()"
+  replace: "is_named && self.name.issuer().filter(|_| false)"
+  killed-by: { tests: [server::revocations] }
+- name: revoked-address-depends-on-its-case
+  file: core/src/access/auth/revocation.rs
+  find: "!name.contains(\"~40\") ||"
+  replace: "true ||"
+  killed-by: { tests: [server::revocations] }
+- name: permanent-revocation-lapses
+  file: core/src/access/auth/revocation.rs
+  find: ">= PERMANENT {"
+  replace: ">= u32::MAX {"
+  killed-by: { tests: [server::credentials] }
+- name: revocation-misses-a-postdated-credential
+  file: core/src/server/management/machine.rs
+  find: "|it| it.issued > at"
+  replace: "|_| false"
+  killed-by: { tests: [server::credentials] }
+- name: revocation-is-confirmed-before-workers-enforce-it
+  file: core/src/server/node/confirmations.rs
+  find: " && it.revocations >= revocations"
+  replace: ""
+  killed-by: { tests: [server::revocations] }
+
+# The verifier
+- name: own-token-needs-no-audience
+  file: core/io/src/auth/policy.rs
+  find: "(false, _) => return Err(Refusal::Audience(audience.to_owned())),"
+  replace: "(false, _) => Role::User,"
+  killed-by: { tests: [e2e::token_checks] }
+- name: read-only-audience-has-full-access
+  file: core/io/src/auth/policy.rs
+  find: "ADMIN_READ)) => Role::Reader"
+  replace: "ADMIN_READ)) => Role::Operator"
+  killed-by: { tests: [e2e::token_checks] }
+- name: read-only-rule-has-full-access
+  file: core/io/src/auth/rules.rs
+  find: "=> Ok(Role::Reader)"
+  replace: "=> Ok(Role::Operator)"
+  killed-by: { tests: [e2e::token_checks] }
+- name: any-list-of-audiences-is-accepted
+  file: core/io/src/auth/policy.rs
+  find: "one.as_str() == Some(audience)"
+  replace: "one.as_str().is_some()"
+  killed-by: { tests: [e2e::token_checks] }
+- name: rule-needs-no-audience
+  file: core/io/src/auth/policy.rs
+  find: "if !self.audience.iter()"
+  replace: "if false && !self.audience.iter()"
+  killed-by: { tests: [e2e::token_checks] }
+- name: rule-allows-every-algorithm
+  file: core/io/src/auth/policy.rs
+  find: "!self.algorithms.is_empty() &&"
+  replace: "false &&"
+  killed-by: { tests: [e2e::token_checks] }
+- name: rule-ignores-its-claims
+  file: core/io/src/auth/policy.rs
+  find: "!claim.is(is, claims)"
+  replace: "!claim.is(is, claims) && false"
+  killed-by: { tests: [e2e::token_checks] }
+- name: rule-trusts-unverified-claims
+  file: core/io/src/auth/policy.rs
+  find: "Err(why) => Err(why),"
+  replace: "Err(_) => rule.grant(claimed, occasion),"
+  killed-by: { tests: [e2e::token_checks] }
+- name: expired-token-is-accepted
+  file: core/io/src/auth/policy.rs
+  find: "if over <= now && !again"
+  replace: "if false"
+  killed-by: { tests: [e2e::token_checks] }
+- name: token-needs-no-expiry
+  file: core/io/src/auth/policy.rs
+  find: "date(claims, \"exp\").ok_or_else(expired)?"
+  replace: "date(claims, \"exp\").unwrap_or(u64::MAX)"
+  killed-by: { tests: [e2e::token_checks] }
+- name: token-is-valid-before-nbf
+  file: core/io/src/auth/policy.rs
+  find: "claims.contains_key(\"nbf\")"
+  replace: "false && (claims.contains_key(\"nbf\"))"
+  killed-by: { tests: [e2e::token_checks] }
+- name: token-can-be-issued-in-the-future
+  file: core/io/src/auth/policy.rs
+  find: "if issued > latest &&"
+  replace: "if false &&"
+  killed-by: { tests: [e2e::token_checks] }
+- name: signed-token-can-be-a-credential
+  file: core/io/src/auth/policy.rs
+  find: "if grant.is_credential()"
+  replace: "if false"
+  killed-by: { tests: [e2e::token_checks] }
+- name: subject-can-have-any-type
+  file: core/io/src/auth/revocations.rs
+  find: "Some(_) => Err(Refusal::Identifier(claim)),"
+  replace: "Some(_) => Ok(None),"
+  killed-by: { tests: [e2e::token_checks] }
+- name: verifier-ignores-revoked-ids
+  file: core/io/src/auth/revocations.rs
+  find: "RevokedName::new(id))]"
+  replace: "RevokedName::new(&id[..0]))]"
+  killed-by: { tests: [e2e::token_checks] }
+- name: verifier-ignores-revocations-with-an-issuer
+  file: core/io/src/auth/revocations.rs
+  find: "[name.with_issuer(&issuer), name]"
+  replace: "[name]"
+  killed-by: { tests: [e2e::token_checks] }
+- name: agent-token-passes-a-login
+  file: core/io/src/auth/policy.rs
+  find: "token::audience(\"proxy\")"
+  replace: "token::audience(\"upstream\")"
+  killed-by: { tests: [e2e::access] }

@@ -2,6 +2,7 @@
 
 mod acme;
 mod admin_requests;
+mod admission;
 mod allow_list;
 mod bandwidth;
 mod call_queue;
