@@ -341,6 +341,9 @@ impl Listener {
         if self.tcp.is_some() || is_wider {
             updated.networks.clone_from(&after.networks);
         }
+        if self.tcp.is_some() {
+            updated.deny_networks.clone_from(&after.deny_networks);
+        }
         // A tunnel is registered as either public or private.
         let privacy = |it: &Self| it.tcp.map(|tcp| tcp.private);
         self.endpoint == new.endpoint && privacy(self) == privacy(new) && updated == *after

@@ -210,7 +210,8 @@ this TCP service |
 | `health-check`, `health-check-interval`, `health-check-timeout`, `health-check-failures`, \
 `health-check-successes` | same as in `service` | `service.health-check` and so on | Health check \
 for this service only |
-| `access.methods`, `access.paths`, `access.networks`, `access.users-file`, `access.private`, \
+| `access.methods`, `access.paths`, `access.networks`, `access.deny-networks`, \
+`access.users-file`, `access.private`, \
 `access.link-lifetime`, `access.allow`, `access.public-paths`, `access.cors-preflight` | same as in \
 `service.access` | `service.access` | Access control for this service only |
 | `tls.root-cas`, `tls.cert`, `tls.key`, `tls.server-name`, `tls.insecure-skip-verify` | same as \
