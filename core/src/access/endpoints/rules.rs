@@ -2,6 +2,7 @@
 
 use super::Rule;
 use super::index::PatternIndex;
+use super::networks::NetworkSet;
 use crate::access::login::AllowList;
 use crate::basics::shared_map::SharedMap;
 use crate::protocols::protection::Restriction;
@@ -10,6 +11,7 @@ use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
+use ipnet::IpNet;
 
 /// The rules of the endpoints file, followed by those of the management API. Clones share their
 /// data.
@@ -76,7 +78,11 @@ impl Rules {
         let lost =
             wider.restrictions().filter(|it| it.is_credential() || *it == Restriction::Networks);
         let mut lost: Vec<_> = lost.filter(|it| !is_kept(*it)).map(Restriction::name).collect();
-        lost.extend((rule.deny_networks.len() < wider.deny_networks.len()).then_some("denylist"));
+        let denies = |it: &IpNet| rule.deny_networks.iter().any(|own| own.contains(it.addr()));
+        let keeps = |set: &NetworkSet| {
+            rule.deny_networks.contains(set) || set.networks().iter().all(denies)
+        };
+        lost.extend((!wider.deny_networks.iter().all(keeps)).then_some("denylist"));
         let (lost, wider) = (lost.join(" and "), wider.endpoint.as_str());
         (!lost.is_empty()).then(|| {
             format!("the rule for {name} replaces the rule for {wider}, and drops its {lost}")

@@ -127,8 +127,9 @@ fn own_key(tx: &Transaction<'_>, host: &str) -> String {
 /// Returns the keys of the domain and the claims that the caller may see, with the holder first.
 fn visible<'a>(tx: &Transaction<'a>, host: &str) -> Vec<&'a str> {
     let domains = &tx.index.domains;
-    let is_own =
-        |key: &&str| domains.endpoint(key).is_some_and(|it| tx.require_owner(it.as_str()).is_ok());
+    let is_own = |key: &&str| {
+        domains.endpoint(key).is_some_and(|it| tx.require_owner(owner(it.as_str())).is_ok())
+    };
     let mut keys: Vec<_> = domains.of_host(host).filter(is_own).collect();
     let holder = domains.holder(host);
     keys.sort_by_key(|key| Some(*key) != holder);

@@ -9,7 +9,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::records::{self, Push, Record};
-use crate::routing::PeerHealth;
+use crate::routing::{Peer, PeerHealth};
 use crate::server::admin::{Request, RequestId};
 use crate::server::management::{Error, Output};
 use crate::server::message::Enforced;
@@ -109,7 +109,11 @@ impl Node {
         outcome: Outcome,
         written: Vec<Record>,
     ) {
-        let (now, is_partial) = (self.clock.now(), !self.join_failures().is_empty());
+        let is_suspect = |peer: &Peer| peer.standing == PeerHealth::Suspect;
+        let mut peers = self.cluster.iter().flat_map(|cluster| cluster.peers.values());
+        let is_partial =
+            !self.join_failures().is_empty() || !written.is_empty() && peers.any(is_suspect);
+        let now = self.clock.now();
         let mut change = Pending { outcome, goal: None, pushes: 0, is_partial, due: request.due };
         if let (Some(cluster), Some(management)) = (&mut self.cluster, &self.management)
             && !written.is_empty()
@@ -117,13 +121,10 @@ impl Node {
         {
             let body = Push(written).encode();
             let peers = cluster.peers.iter().filter(|(node, _)| management.peers.supports(**node));
-            for (addr, standing) in peers.map(|it| (it.1.addr, it.1.standing)).collect::<Vec<_>>() {
-                if standing == PeerHealth::Suspect {
-                    change.is_partial = true;
-                } else {
-                    change.pushes += 1;
-                    cluster.dial(Purpose::Push(request.id, body.clone()), addr, now + PUSH_TIMEOUT);
-                }
+            let peers: Vec<_> = peers.filter(|it| !is_suspect(it.1)).map(|it| it.1.addr).collect();
+            change.pushes = peers.len();
+            for addr in peers {
+                cluster.dial(Purpose::Push(request.id, body.clone()), addr, now + PUSH_TIMEOUT);
             }
             self.actions.append(&mut cluster.actions);
         }
