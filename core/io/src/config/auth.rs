@@ -26,22 +26,14 @@ impl Auth {
 macro_rules! port_auth {
     ($name:literal, $($files:ident).+) => {
         &[
-            Key {
-                name: concat!($name, ".keys-file"),
-                value: "FILE!",
-                default: "",
-                help: "Require a token from pico token create, signed with one of the keys in \
-                       this file",
-                set: |s, text| tls::file(&mut s.$($files).+.keys, text),
-            },
-            Key {
-                name: concat!($name, ".rules-file"),
-                value: "FILE!",
-                default: "",
-                help: "Require a JWT that matches a rule in this file. The rules list trusted \
-                       issuers (OIDC, JWKS) and the endpoints that their tokens may use",
-                set: |s, text| tls::file(&mut s.$($files).+.rules, text),
-            },
+            key(concat!($name, ".keys-file"), "FILE!", "")
+                .help("Require a token from pico token create, signed with one of the keys in \
+                       this file")
+                .set(|s, text| tls::file(&mut s.$($files).+.keys, text)),
+            key(concat!($name, ".rules-file"), "FILE!", "")
+                .help("Require a JWT that matches a rule in this file. The rules list trusted \
+                       issuers (OIDC, JWKS) and the endpoints that their tokens may use")
+                .set(|s, text| tls::file(&mut s.$($files).+.rules, text)),
         ]
     };
 }

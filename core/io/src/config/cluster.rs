@@ -1,6 +1,6 @@
 //! The configuration keys of `pico cluster`.
 
-use super::key::{Key, Keys};
+use super::key::{Key, Keys, key};
 use super::tls::file;
 use super::value::{address, count, duration};
 use super::{ConfigErrors, Refusal, SERVER_KEYS, Server, Setting, Warning};
@@ -80,41 +80,21 @@ pub static KEYS: Keys<Cluster> = Keys {
 };
 
 const LOCAL_CLUSTER: &[Key<Cluster>] = &[
-    Key {
-        name: "nodes",
-        value: "NUMBER",
-        default: "3",
-        help: "Number of nodes, each in its own process",
-        set: |s, text| count(text, NODES_MAX).map(|found| s.nodes = found),
-    },
-    Key {
-        name: "proxy.bind-addr",
-        value: "HOST:PORT",
-        default: "127.0.0.1:8001",
-        help: "Load balancer address for clients",
-        set: |s, text| address(text).map(|found| s.proxy = found),
-    },
-    Key {
-        name: "upstream.bind-addr",
-        value: "HOST:PORT",
-        default: "127.0.0.1:8002",
-        help: "Load balancer address for agents",
-        set: |s, text| address(text).map(|found| s.upstream = found),
-    },
-    Key {
-        name: "drain-delay",
-        value: "DURATION",
-        default: "3s",
-        help: "How long a stopping node keeps serving new requests",
-        set: |s, text| duration(text).map(|found| s.drain_delay = found),
-    },
-    Key {
-        name: "server-config",
-        value: "FILE!",
-        default: "",
-        help: "Configuration file for pico server, read each time a node starts",
-        set: |s, text| file(&mut s.server_config, text),
-    },
+    key("nodes", "NUMBER", "3")
+        .help("Number of nodes, each in its own process")
+        .set(|s, text| count(text, NODES_MAX).map(|found| s.nodes = found)),
+    key("proxy.bind-addr", "HOST:PORT", "127.0.0.1:8001")
+        .help("Load balancer address for clients")
+        .set(|s, text| address(text).map(|found| s.proxy = found)),
+    key("upstream.bind-addr", "HOST:PORT", "127.0.0.1:8002")
+        .help("Load balancer address for agents")
+        .set(|s, text| address(text).map(|found| s.upstream = found)),
+    key("drain-delay", "DURATION", "3s")
+        .help("How long a stopping node keeps serving new requests")
+        .set(|s, text| duration(text).map(|found| s.drain_delay = found)),
+    key("server-config", "FILE!", "")
+        .help("Configuration file for pico server, read each time a node starts")
+        .set(|s, text| file(&mut s.server_config, text)),
 ];
 
 /// Maximum number of nodes. Each node is a process of several megabytes, and all run on one

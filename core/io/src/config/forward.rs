@@ -1,7 +1,7 @@
 //! The configuration of `pico forward`.
 
 use super::agent::tcp_endpoint;
-use super::key::{Key, Keys};
+use super::key::{Key, Keys, key};
 use super::layers::Sources;
 use super::listener_item::ListenerItem;
 use super::tls::{self, client_tls, file};
@@ -260,12 +260,8 @@ pub static KEYS: Keys<Forward> = Keys {
 };
 
 const SERVER: &[Key<Forward>] = &[
-    Key {
-        name: "url",
-        value: "URL",
-        default: "http://localhost:8001",
-        help: "URL of the server's proxy port",
-        set: |f, text| {
+    key("url", "URL", "http://localhost:8001").help("URL of the server's proxy port").set(
+        |f, text| {
             let ((host, port), path, secure) = split_tls(text, &["http", "ws"])?;
             if !valid_target(format!("{host}{path}").as_bytes()) || path.contains(['?', '#']) {
                 return Err("expected a URL without a query, spaces or non-ASCII characters".into());
@@ -274,52 +270,34 @@ const SERVER: &[Key<Forward>] = &[
             (f.server, f.secure) = (Server { host, port, prefix }, secure);
             Ok(())
         },
-    },
-    Key {
-        name: "token",
-        value: "TOKEN",
-        default: "",
-        help: "Token to present to the server, or an invite",
-        set: |f, text| secret::set_token(&mut f.token, text),
-    },
-    Key {
-        name: "token-file",
-        value: "FILE",
-        default: "",
-        help: "File that contains the token on a single line. The file is reloaded when it changes",
-        set: |f, text| file(&mut f.token_file, text),
-    },
-    Key {
-        name: "timeout",
-        value: "DURATION",
-        default: "(5s to connect, 30s for the handshake)",
-        help: "Timeout for connecting to one server address and, separately, for the handshake",
-        set: |f, text| {
+    ),
+    key("token", "TOKEN", "")
+        .help("Token to present to the server, or an invite")
+        .set(|f, text| secret::set_token(&mut f.token, text)),
+    key("token-file", "FILE", "")
+        .help("File that contains the token on a single line. The file is reloaded when it changes")
+        .set(|f, text| file(&mut f.token_file, text)),
+    key("timeout", "DURATION", "(5s to connect, 30s for the handshake)")
+        .help("Timeout for connecting to one server address and, separately, for the handshake")
+        .set(|f, text| {
             let found = positive(text)?;
             (f.limits.dial_timeout, f.limits.handshake_timeout) = (found, found);
             Ok(())
-        },
-    },
+        }),
     Key::proxy_url(PROXY_URL, |f, text| ProxyUrl::parse(text).map(|found| f.proxy_url = found)),
 ];
 
 const PROCESS: &[Key<Forward>] = &[
-    Key {
-        name: "grace-period",
-        value: "DURATION",
-        default: "10s",
-        help: "Maximum time for open connections to finish after a shutdown signal",
-        set: |f, text| duration(text).map(|found| f.grace = found),
-    },
-    Key {
-        name: "log.level",
-        value: "LEVEL",
-        default: "info",
-        help: "Log level: off, error, warn, info or debug. Override it per component (request, \
+    key("grace-period", "DURATION", "10s")
+        .help("Maximum time for open connections to finish after a shutdown signal")
+        .set(|f, text| duration(text).map(|found| f.grace = found)),
+    key("log.level", "LEVEL", "info")
+        .help(
+            "Log level: off, error, warn, info or debug. Override it per component (request, \
                process) as in info,request=warn",
-        set: |f, text| {
+        )
+        .set(|f, text| {
             Levels::parse(text, &[Part::Request, Part::Process]).map(|found| f.logs.levels = found)
-        },
-    },
+        }),
     Key::log_format(|f, text| Format::parse(text).map(|found| f.logs.format = found)),
 ];

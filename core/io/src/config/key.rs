@@ -29,6 +29,34 @@ pub(crate) struct Key<S> {
     pub(super) set: Set<S>,
 }
 
+/// A [`Key`] without its parser.
+pub(super) struct Declaration {
+    name: &'static str,
+    value: &'static str,
+    default: &'static str,
+    help: &'static str,
+}
+
+/// Starts the definition of a [`Key`].
+pub(super) const fn key(
+    name: &'static str,
+    value: &'static str,
+    default: &'static str,
+) -> Declaration {
+    Declaration { name, value, default, help: "" }
+}
+
+impl Declaration {
+    pub(super) const fn help(self, help: &'static str) -> Self {
+        Self { help, ..self }
+    }
+
+    pub(super) const fn set<S>(self, set: Set<S>) -> Key<S> {
+        assert!(!self.help.is_empty(), "every key needs a description");
+        Key { name: self.name, value: self.value, default: self.default, help: self.help, set }
+    }
+}
+
 type Set<S> = fn(&mut S, &str) -> Result<(), String>;
 
 /// All configuration keys of one command, such as `pico server`.

@@ -1,6 +1,6 @@
 //! TLS configuration keys, shared by all ports and by all outbound connections.
 
-use super::key::{Key, Keys};
+use super::key::{Keys, key};
 use super::{Acme, ConfigErrors, tls};
 use crate::parse::suggest::keyword;
 use crate::sys::clock::Clock;
@@ -61,50 +61,26 @@ impl Tls {
 macro_rules! port_tls {
     ($name:literal, $($files:ident).+) => {
         &[
-            Key {
-                name: concat!($name, ".cert"),
-                value: "FILE...!",
-                default: "",
-                help: "Enable TLS with this certificate chain (PEM). If there are several, SNI \
-                       selects the certificate",
-                set: |s, text| tls::list(&mut s.$($files).+.cert, text),
-            },
-            Key {
-                name: concat!($name, ".key"),
-                value: "FILE...",
-                default: "",
-                help: "Private key (PEM), if it is not in the certificate file. Several keys may \
-                       be given in any order",
-                set: |s, text| tls::list(&mut s.$($files).+.key, text),
-            },
-            Key {
-                name: concat!($name, ".client-ca"),
-                value: "FILE!",
-                default: "",
-                help: "Enable mTLS: accept client certificates issued by the CAs in this file",
-                set: |s, text| tls::file(&mut s.$($files).+.client_ca, text),
-            },
-            Key {
-                name: concat!($name, ".client-auth"),
-                value: "optional|required",
-                default: "(required)",
-                help: "Whether a client certificate is required or optional when client-ca is set",
-                set: |s, text| tls::auth(&mut s.$($files).+.client_auth, text),
-            },
-            Key {
-                name: concat!($name, ".crl"),
-                value: "FILE!",
-                default: "",
-                help: "Certificate revocation lists (CRLs) for client certificates",
-                set: |s, text| tls::file(&mut s.$($files).+.crl, text),
-            },
-            Key {
-                name: concat!($name, ".accept-plain"),
-                value: "true|false",
-                default: "false",
-                help: "Also accept plain HTTP on this port, for use while migrating to HTTPS",
-                set: |s, text| flag(text).map(|found| s.$($files).+.accept_plain = found),
-            },
+            key(concat!($name, ".cert"), "FILE...!", "")
+                .help("Enable TLS with this certificate chain (PEM). If there are several, SNI \
+                       selects the certificate")
+                .set(|s, text| tls::list(&mut s.$($files).+.cert, text)),
+            key(concat!($name, ".key"), "FILE...", "")
+                .help("Private key (PEM), if it is not in the certificate file. Several keys may \
+                       be given in any order")
+                .set(|s, text| tls::list(&mut s.$($files).+.key, text)),
+            key(concat!($name, ".client-ca"), "FILE!", "")
+                .help("Enable mTLS: accept client certificates issued by the CAs in this file")
+                .set(|s, text| tls::file(&mut s.$($files).+.client_ca, text)),
+            key(concat!($name, ".client-auth"), "optional|required", "(required)")
+                .help("Whether a client certificate is required or optional when client-ca is set")
+                .set(|s, text| tls::auth(&mut s.$($files).+.client_auth, text)),
+            key(concat!($name, ".crl"), "FILE!", "")
+                .help("Certificate revocation lists (CRLs) for client certificates")
+                .set(|s, text| tls::file(&mut s.$($files).+.crl, text)),
+            key(concat!($name, ".accept-plain"), "true|false", "false")
+                .help("Also accept plain HTTP on this port, for use while migrating to HTTPS")
+                .set(|s, text| flag(text).map(|found| s.$($files).+.accept_plain = found)),
         ]
     };
 }
@@ -115,35 +91,19 @@ pub(super) use port_tls;
 macro_rules! client_tls {
     ($name:literal $(, $tls:ident)?) => {
         &[
-            Key {
-                name: concat!($name, ".root-cas"),
-                value: "FILE",
-                default: "",
-                help: "CA certificates to trust in addition to the system's root CAs",
-                set: |s, text| tls::file(&mut s.$($tls.)?root_cas, text),
-            },
-            Key {
-                name: concat!($name, ".cert"),
-                value: "FILE",
-                default: "",
-                help: "Client certificate chain to present for mTLS",
-                set: |s, text| tls::file(&mut s.$($tls.)?cert, text),
-            },
-            Key {
-                name: concat!($name, ".key"),
-                value: "FILE",
-                default: "",
-                help: "Private key of the client certificate, if it is not in the certificate file",
-                set: |s, text| tls::file(&mut s.$($tls.)?key, text),
-            },
-            Key {
-                name: concat!($name, ".server-name"),
-                value: "NAME",
-                default: "",
-                help: "Name to verify in the peer's certificate and send as SNI, if it differs \
-                       from the host in the URL",
-                set: |s, text| tls::name(&mut s.$($tls.)?server_name, text),
-            },
+            key(concat!($name, ".root-cas"), "FILE", "")
+                .help("CA certificates to trust in addition to the system's root CAs")
+                .set(|s, text| tls::file(&mut s.$($tls.)?root_cas, text)),
+            key(concat!($name, ".cert"), "FILE", "")
+                .help("Client certificate chain to present for mTLS")
+                .set(|s, text| tls::file(&mut s.$($tls.)?cert, text)),
+            key(concat!($name, ".key"), "FILE", "")
+                .help("Private key of the client certificate, if it is not in the certificate file")
+                .set(|s, text| tls::file(&mut s.$($tls.)?key, text)),
+            key(concat!($name, ".server-name"), "NAME", "")
+                .help("Name to verify in the peer's certificate and send as SNI, if it differs \
+                       from the host in the URL")
+                .set(|s, text| tls::name(&mut s.$($tls.)?server_name, text)),
         ]
     };
 }

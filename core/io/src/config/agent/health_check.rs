@@ -1,7 +1,7 @@
 //! The `service.health-check` keys, and their overrides in a listener.
 
 use super::Agent;
-use crate::config::key::Key;
+use crate::config::key::{Key, key};
 use crate::config::listener_item::ListenerItem;
 use crate::config::value::{count, positive};
 use pico_core::internal::agent::{HealthCheck, HealthProbe};
@@ -99,42 +99,24 @@ fn probe(text: &str) -> Result<Option<HealthProbe>, String> {
 
 /// The keys for health checks.
 pub(super) const KEYS: &[Key<Agent>] = &[
-    Key {
-        name: "service.health-check",
-        value: "off|tcp|/PATH",
-        default: "off",
-        help: "Check services with a TCP connection, or with a GET request for this path that \
+    key("service.health-check", "off|tcp|/PATH", "off")
+        .help(
+            "Check services with a TCP connection, or with a GET request for this path that \
                must get a status from 200 to 399. Nodes prefer agents whose service is healthy",
-        set: |a, text| a.health.set("health-check", text),
-    },
-    Key {
-        name: "service.health-check-interval",
-        value: "DURATION",
-        default: "2s",
-        help: "Time from the end of one health check to the start of the next, at least 10ms",
-        set: |a, text| a.health.set("health-check-interval", text),
-    },
-    Key {
-        name: "service.health-check-timeout",
-        value: "DURATION",
-        default: "2s",
-        help: "Maximum time for a health check to connect and receive the response headers",
-        set: |a, text| a.health.set("health-check-timeout", text),
-    },
-    Key {
-        name: "service.health-check-failures",
-        value: "NUMBER",
-        default: "3",
-        help: "Number of consecutive failed health checks that make a service unhealthy",
-        set: |a, text| a.health.set("health-check-failures", text),
-    },
-    Key {
-        name: "service.health-check-successes",
-        value: "NUMBER",
-        default: "2",
-        help: "Number of consecutive passed health checks that make a service healthy again",
-        set: |a, text| a.health.set("health-check-successes", text),
-    },
+        )
+        .set(|a, text| a.health.set("health-check", text)),
+    key("service.health-check-interval", "DURATION", "2s")
+        .help("Time from the end of one health check to the start of the next, at least 10ms")
+        .set(|a, text| a.health.set("health-check-interval", text)),
+    key("service.health-check-timeout", "DURATION", "2s")
+        .help("Maximum time for a health check to connect and receive the response headers")
+        .set(|a, text| a.health.set("health-check-timeout", text)),
+    key("service.health-check-failures", "NUMBER", "3")
+        .help("Number of consecutive failed health checks that make a service unhealthy")
+        .set(|a, text| a.health.set("health-check-failures", text)),
+    key("service.health-check-successes", "NUMBER", "2")
+        .help("Number of consecutive passed health checks that make a service healthy again")
+        .set(|a, text| a.health.set("health-check-successes", text)),
 ];
 
 /// The error for a path as the health check of a TCP listener.

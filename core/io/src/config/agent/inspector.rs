@@ -1,7 +1,7 @@
 //! Settings for the request inspector.
 
 use super::Agent;
-use crate::config::key::Key;
+use crate::config::key::{Key, key};
 use crate::config::value::{flag, size};
 use pico_core::id::WorkerId;
 use pico_core::internal::capture::CaptureOptions;
@@ -54,38 +54,24 @@ impl Default for InspectorSettings {
 }
 
 pub(super) const KEYS: &[Key<Agent>] = &[
-    Key {
-        name: "inspect",
-        value: "true|false?",
-        default: "(true for pico http on a terminal, otherwise false)",
-        help: "Show requests and responses on a web page that only this machine can reach",
-        set: |a, text| flag(text).map(|found| a.inspector.enabled = Some(found)),
-    },
-    Key {
-        name: "inspector.port",
-        value: "PORT",
-        default: "(4040, or the next free port)",
-        help: "Port of the inspector on 127.0.0.1. With 0, the system chooses a port",
-        set: |a, text| {
+    key("inspect", "true|false?", "(true for pico http on a terminal, otherwise false)")
+        .help("Show requests and responses on a web page that only this machine can reach")
+        .set(|a, text| flag(text).map(|found| a.inspector.enabled = Some(found))),
+    key("inspector.port", "PORT", "(4040, or the next free port)")
+        .help("Port of the inspector on 127.0.0.1. With 0, the system chooses a port")
+        .set(|a, text| {
             let wrong = |_| format!("expected a port from 0 to 65535, not {text:?}");
             text.parse().map(|found| a.inspector.port = Some(found)).map_err(wrong)
-        },
-    },
-    Key {
-        name: "inspector.limit.body",
-        value: "SIZE",
-        default: "1MiB",
-        help: "Maximum size that the inspector captures of each body. A longer body is forwarded \
+        }),
+    key("inspector.limit.body", "SIZE", "1MiB")
+        .help(
+            "Maximum size that the inspector captures of each body. A longer body is forwarded \
                in full, but shown truncated, and its request cannot be replayed",
-        set: |a, text| size(text).map(|found| a.inspector.body_bytes = found),
-    },
-    Key {
-        name: "inspector.limit.memory",
-        value: "SIZE",
-        default: "64MiB",
-        help: "Maximum memory for captured requests. The inspector discards the oldest first",
-        set: |a, text| size(text).map(|found| a.inspector.memory_bytes = found),
-    },
+        )
+        .set(|a, text| size(text).map(|found| a.inspector.body_bytes = found)),
+    key("inspector.limit.memory", "SIZE", "64MiB")
+        .help("Maximum memory for captured requests. The inspector discards the oldest first")
+        .set(|a, text| size(text).map(|found| a.inspector.memory_bytes = found)),
 ];
 
 const MIB: usize = 1024 * 1024;

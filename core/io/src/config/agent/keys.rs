@@ -1,7 +1,7 @@
 //! The configuration keys of `pico agent`.
 
 use super::{AdminAddress, Agent, HttpVersion, health_check, host_header_of, inspector, tcp};
-use crate::config::key::{Key, Keys};
+use crate::config::key::{Key, Keys, key};
 use crate::config::tls::{self, client_tls, file};
 use crate::config::value::{address, count, duration, flag, optional, positive, timeout, workers};
 use crate::log::{Format, Levels, Part};
@@ -77,339 +77,228 @@ pub static KEYS: Keys<Agent> = Keys {
 
 /// Keys for connecting and authenticating to the server.
 const SERVER: &[Key<Agent>] = &[
-    Key {
-        name: "connect.url",
-        value: "URL",
-        default: "http://localhost:8002",
-        help: "URL of the server's upstream port",
-        set: |a, text| {
+    key("connect.url", "URL", "http://localhost:8002")
+        .help("URL of the server's upstream port")
+        .set(|a, text| {
             let ((host, port), path, tls) = split_tls(text, &["http", "ws"])?;
             let prefix = path.trim_end_matches('/').to_owned();
             a.secure = tls;
             a.settings.server = Server { host, port, prefix };
             Ok(())
-        },
-    },
-    Key {
-        name: "connect.token",
-        value: "TOKEN",
-        default: "",
-        help: "Token that the agent presents to the server, or an invite",
-        set: |a, text| set_token(&mut a.settings.token, text),
-    },
-    Key {
-        name: "connect.token-file",
-        value: "FILE",
-        default: "",
-        help: "File that contains the token on a single line. The agent reloads the file when it \
+        }),
+    key("connect.token", "TOKEN", "")
+        .help("Token that the agent presents to the server, or an invite")
+        .set(|a, text| set_token(&mut a.settings.token, text)),
+    key("connect.token-file", "FILE", "")
+        .help(
+            "File that contains the token on a single line. The agent reloads the file when it \
                changes",
-        set: |a, text| file(&mut a.token_file, text),
-    },
-    Key {
-        name: "connect.timeout",
-        value: "DURATION",
-        default: "(5s to connect, 10s for the handshake)",
-        help: "Timeout for connecting to one server address and, separately, for the handshake",
-        set: |a, text| {
+        )
+        .set(|a, text| file(&mut a.token_file, text)),
+    key("connect.timeout", "DURATION", "(5s to connect, 10s for the handshake)")
+        .help("Timeout for connecting to one server address and, separately, for the handshake")
+        .set(|a, text| {
             let found = positive(text)?;
             (a.limits.dial_timeout, a.limits.handshake_timeout) = (found, found);
             Ok(())
-        },
-    },
+        }),
     Key::proxy_url(proxy::KEY, |a, text| ProxyUrl::parse(text).map(|found| a.proxy_url = found)),
 ];
 
 /// Keys that control how requests are sent to services.
 const SERVICE: &[Key<Agent>] = &[
-    Key {
-        name: "service.protocol",
-        value: "auto|http1|h2c|h2|tcp",
-        default: "auto",
-        help: "Protocol to use with services. h2 and h2c both mean HTTP/2. auto uses HTTP/2 for \
+    key("service.protocol", "auto|http1|h2c|h2|tcp", "auto")
+        .help(
+            "Protocol to use with services. h2 and h2c both mean HTTP/2. auto uses HTTP/2 for \
                gRPC and HTTP/1 for everything else. tcp forwards raw TCP connections",
-        set: |a, text| HttpVersion::parse(text).map(|found| a.http_version = found),
-    },
-    Key {
-        name: "service.proxy-protocol",
-        value: "off|v1|v2",
-        default: "off",
-        help: "Send TCP services a PROXY protocol header with the client's address",
-        set: |a, text| tcp::proxy_protocol(text).map(|found| a.tcp.proxy_protocol = found),
-    },
-    Key {
-        name: "service.host-header",
-        value: "keep|rewrite|HOST",
-        default: "keep",
-        help: "Host header to send to services: the client's (keep), the service's own address \
+        )
+        .set(|a, text| HttpVersion::parse(text).map(|found| a.http_version = found)),
+    key("service.proxy-protocol", "off|v1|v2", "off")
+        .help("Send TCP services a PROXY protocol header with the client's address")
+        .set(|a, text| tcp::proxy_protocol(text).map(|found| a.tcp.proxy_protocol = found)),
+    key("service.host-header", "keep|rewrite|HOST", "keep")
+        .help(
+            "Host header to send to services: the client's (keep), the service's own address \
                (rewrite), or a fixed value, which is also the default for SNI",
-        set: |a, text| host_header_of(text).map(|found| a.host_header = found),
-    },
-    Key {
-        name: "service.forwarded-host",
-        value: "public|local",
-        default: "public",
-        help: "Origin to send in X-Forwarded-Host and X-Forwarded-Proto: the one that the client \
+        )
+        .set(|a, text| host_header_of(text).map(|found| a.host_header = found)),
+    key("service.forwarded-host", "public|local", "public")
+        .help(
+            "Origin to send in X-Forwarded-Host and X-Forwarded-Proto: the one that the client \
                requested (public), or the service's own (local). local also rewrites Host, and \
                suits development servers",
-        set: |a, text| a.forwarding.set_host(text),
-    },
-    Key {
-        name: "service.retry-for",
-        value: "DURATION",
-        default: "0s",
-        help: "Maximum time to hold a request while its service accepts no connections, for \
+        )
+        .set(|a, text| a.forwarding.set_host(text)),
+    key("service.retry-for", "DURATION", "0s")
+        .help(
+            "Maximum time to hold a request while its service accepts no connections, for \
                example during a restart",
-        set: |a, text| a.forwarding.set_retry_for(text),
-    },
-    Key {
-        name: "service.resume-for",
-        value: "DURATION",
-        default: "5m",
-        help: "Maximum time to keep an interrupted TCP connection open for pico forward to resume \
+        )
+        .set(|a, text| a.forwarding.set_retry_for(text)),
+    key("service.resume-for", "DURATION", "5m")
+        .help(
+            "Maximum time to keep an interrupted TCP connection open for pico forward to resume \
                it; 0s disables resumption",
-        set: |a, text| duration(text).map(|found| a.resume_timeout = found),
-    },
+        )
+        .set(|a, text| duration(text).map(|found| a.resume_timeout = found)),
 ];
 
 /// The key that disables certificate verification. It exists only for connections to services, not
 /// for the connection to the server.
-const SKIP_VERIFY: &[Key<Agent>] = &[Key {
-    name: "service.tls.insecure-skip-verify",
-    value: "true|false",
-    default: "false",
-    help: "Do not verify the certificates of https:// services. Insecure: use only for testing",
-    set: |a, text| flag(text).map(|found| a.service_tls.insecure = found),
-}];
+const SKIP_VERIFY: &[Key<Agent>] =
+    &[key("service.tls.insecure-skip-verify", "true|false", "false")
+        .help("Do not verify the certificates of https:// services. Insecure: use only for testing")
+        .set(|a, text| flag(text).map(|found| a.service_tls.insecure = found))];
 
 /// Timeouts and keep-alive for connections to services.
 const SERVICE_CONNECTIONS: &[Key<Agent>] = &[
-    Key {
-        name: "service.timeout.body",
-        value: "DURATION",
-        default: "1h",
-        help: "Maximum time to wait for more of a response body, or off",
-        set: |a, text| timeout(text).map(|found| a.limits.stall_timeout = found),
-    },
-    Key {
-        name: "service.timeout.write",
-        value: "DURATION",
-        default: "5m",
-        help: "Maximum time to wait for a service that has stopped reading a request, or off",
-        set: |a, text| timeout(text).map(|found| a.limits.write_timeout = found),
-    },
-    Key {
-        name: "service.timeout.unresponsive",
-        value: "DURATION",
-        default: "20s",
-        help: "Maximum time for a service to acknowledge a liveness probe before its open gRPC \
+    key("service.timeout.body", "DURATION", "1h")
+        .help("Maximum time to wait for more of a response body, or off")
+        .set(|a, text| timeout(text).map(|found| a.limits.stall_timeout = found)),
+    key("service.timeout.write", "DURATION", "5m")
+        .help("Maximum time to wait for a service that has stopped reading a request, or off")
+        .set(|a, text| timeout(text).map(|found| a.limits.write_timeout = found)),
+    key("service.timeout.unresponsive", "DURATION", "20s")
+        .help(
+            "Maximum time for a service to acknowledge a liveness probe before its open gRPC \
                streams fail, or off",
-        set: |a, text| timeout(text).map(|found| a.unresponsive_timeout = found),
-    },
-    Key {
-        name: "service.keep-alive",
-        value: "true|false",
-        default: "true",
-        help: "Reuse connections to services for multiple requests. Required for NTLM",
-        set: |a, text| {
+        )
+        .set(|a, text| timeout(text).map(|found| a.unresponsive_timeout = found)),
+    key("service.keep-alive", "true|false", "true")
+        .help("Reuse connections to services for multiple requests. Required for NTLM")
+        .set(|a, text| {
             a.limits.pool_idle = if flag(text)? { Limits::default().pool_idle } else { 0 };
             Ok(())
-        },
-    },
+        }),
 ];
 
 /// Access rules that the agent applies to requests that the node has already allowed.
 const ACCESS: &[Key<Agent>] = &[
-    Key {
-        name: "service.access.methods",
-        value: "METHOD...!",
-        default: "",
-        help: "Allow only these HTTP methods",
-        set: |a, text| a.access.set("methods", text),
-    },
-    Key {
-        name: "service.access.paths",
-        value: "PATH...!",
-        default: "",
-        help: "Allow only these paths, such as /hooks/new or /hooks/*",
-        set: |a, text| a.access.set("paths", text),
-    },
-    Key {
-        name: "service.access.networks",
-        value: "NETWORK...!",
-        default: "",
-        help: "Allow only clients from these networks (IP allowlist in CIDR notation)",
-        set: |a, text| a.access.set("networks", text),
-    },
-    Key {
-        name: "service.access.deny-networks",
-        value: "NETWORK...!",
-        default: "",
-        help: "Refuse these client addresses, even if service.access.networks allows them",
-        set: |a, text| a.access.set("deny-networks", text),
-    },
-    Key {
-        name: "service.access.users-file",
-        value: "FILE!",
-        default: "",
-        help: "Require HTTP Basic authentication with the users in this file, one name:password \
+    key("service.access.methods", "METHOD...!", "")
+        .help("Allow only these HTTP methods")
+        .set(|a, text| a.access.set("methods", text)),
+    key("service.access.paths", "PATH...!", "")
+        .help("Allow only these paths, such as /hooks/new or /hooks/*")
+        .set(|a, text| a.access.set("paths", text)),
+    key("service.access.networks", "NETWORK...!", "")
+        .help("Allow only clients from these networks (IP allowlist in CIDR notation)")
+        .set(|a, text| a.access.set("networks", text)),
+    key("service.access.deny-networks", "NETWORK...!", "")
+        .help("Refuse these client addresses, even if service.access.networks allows them")
+        .set(|a, text| a.access.set("deny-networks", text)),
+    key("service.access.users-file", "FILE!", "")
+        .help(
+            "Require HTTP Basic authentication with the users in this file, one name:password \
                per line",
-        set: |a, text| a.access.set("users-file", text),
-    },
-    Key {
-        name: "service.access.private",
-        value: "true|false!",
-        default: "false",
-        help: "Allow only HTTP clients that have opened the link that the agent prints, and only \
+        )
+        .set(|a, text| a.access.set("users-file", text)),
+    key("service.access.private", "true|false!", "false")
+        .help(
+            "Allow only HTTP clients that have opened the link that the agent prints, and only \
                TCP clients that present a token of the same user as the agent's token",
-        set: |a, text| a.access.set("private", text),
-    },
-    Key {
-        name: "service.access.link-lifetime",
-        value: "DURATION",
-        default: "(24h)",
-        help: "Time after which the link of a private HTTP listener expires",
-        set: |a, text| a.access.set("link-lifetime", text),
-    },
-    Key {
-        name: "service.access.allow",
-        value: "ACCOUNT...!",
-        default: "",
-        help: "Require a browser login as one of these accounts, such as ann@example.com, \
+        )
+        .set(|a, text| a.access.set("private", text)),
+    key("service.access.link-lifetime", "DURATION", "(24h)")
+        .help("Time after which the link of a private HTTP listener expires")
+        .set(|a, text| a.access.set("link-lifetime", text)),
+    key("service.access.allow", "ACCOUNT...!", "")
+        .help(
+            "Require a browser login as one of these accounts, such as ann@example.com, \
                *@example.com or group:support. The server must have a login provider",
-        set: |a, text| a.access.set("allow", text),
-    },
-    Key {
-        name: "service.access.public-paths",
-        value: "PATH...",
-        default: "",
-        help: "Require no password, login or link for these paths, such as /hooks/*",
-        set: |a, text| a.access.set("public-paths", text),
-    },
-    Key {
-        name: "service.access.cors-preflight",
-        value: "true|false",
-        default: "false",
-        help: "Pass CORS preflight requests to the service without a password, login or link",
-        set: |a, text| a.access.set("cors-preflight", text),
-    },
+        )
+        .set(|a, text| a.access.set("allow", text)),
+    key("service.access.public-paths", "PATH...", "")
+        .help("Require no password, login or link for these paths, such as /hooks/*")
+        .set(|a, text| a.access.set("public-paths", text)),
+    key("service.access.cors-preflight", "true|false", "false")
+        .help("Pass CORS preflight requests to the service without a password, login or link")
+        .set(|a, text| a.access.set("cors-preflight", text)),
 ];
 
 /// Keys for the agent's tunnels.
 const TUNNEL: &[Key<Agent>] = &[
-    Key {
-        name: "connect.heartbeat",
-        value: "DURATION",
-        default: "10s",
-        help: "Interval between pings on a tunnel. A tunnel is closed after two intervals \
+    key("connect.heartbeat", "DURATION", "10s")
+        .help(
+            "Interval between pings on a tunnel. A tunnel is closed after two intervals \
                without incoming data. Only with the default, its TCP connections and WebSockets \
                survive an outage of 90s",
-        set: |a, text| positive(text).map(|found| a.limits.heartbeat = found),
-    },
-    Key {
-        name: "connect.write-timeout",
-        value: "DURATION",
-        default: "30s",
-        help: "Maximum time to wait for a server that has stopped reading from a tunnel, or off. A \
+        )
+        .set(|a, text| positive(text).map(|found| a.limits.heartbeat = found)),
+    key("connect.write-timeout", "DURATION", "30s")
+        .help(
+            "Maximum time to wait for a server that has stopped reading from a tunnel, or off. A \
                value of 30s or more can be extended for an agent's TCP connections and WebSockets",
-        set: |a, text| timeout(text).map(|found| a.limits.tunnel_write_timeout = found),
-    },
-    Key {
-        name: "connect.tunnels",
-        value: "NUMBER",
-        default: "2",
-        help: "Maximum number of tunnels per endpoint. Additional tunnels go to other nodes for \
+        )
+        .set(|a, text| timeout(text).map(|found| a.limits.tunnel_write_timeout = found)),
+    key("connect.tunnels", "NUMBER", "2")
+        .help(
+            "Maximum number of tunnels per endpoint. Additional tunnels go to other nodes for \
                failover, or let requests bypass large bodies on a high-latency link",
-        set: |a, text| count(text, TUNNELS_MAX).map(|found| a.settings.tunnels = found),
-    },
-    Key {
-        name: "connect.limit.streams",
-        value: "NUMBER",
-        default: "1024",
-        help: "Maximum number of concurrent requests per tunnel",
-        set: |a, text| count(text, 2048).map(|found| a.limits.streams = found),
-    },
-    Key {
-        name: "connect.limit.dials",
-        value: "NUMBER",
-        default: "256",
-        help: "Maximum number of concurrent registration attempts per worker",
-        set: |a, text| count(text, 65_536).map(|found| a.limits.dials = found),
-    },
+        )
+        .set(|a, text| count(text, TUNNELS_MAX).map(|found| a.settings.tunnels = found)),
+    key("connect.limit.streams", "NUMBER", "1024")
+        .help("Maximum number of concurrent requests per tunnel")
+        .set(|a, text| count(text, 2048).map(|found| a.limits.streams = found)),
+    key("connect.limit.dials", "NUMBER", "256")
+        .help("Maximum number of concurrent registration attempts per worker")
+        .set(|a, text| count(text, 65_536).map(|found| a.limits.dials = found)),
 ];
 
 /// The key that enables the admin port.
-const ADMIN: &[Key<Agent>] = &[Key {
-    name: "admin.bind-addr",
-    value: "HOST:PORT^",
-    default: "",
-    help: "Address to listen on for /health, /ready and /metrics. If not set, the agent opens no \
+const ADMIN: &[Key<Agent>] = &[key("admin.bind-addr", "HOST:PORT^", "")
+    .help(
+        "Address to listen on for /health, /ready and /metrics. If not set, the agent opens no \
            port. Agents ignore PICO_ADMIN_BIND_ADDR, which is for nodes",
-    set: |a, text| {
+    )
+    .set(|a, text| {
         let named = text.rsplit_once(':').filter(|_| text.parse::<SocketAddr>().is_err());
         let name = named.map(|(host, _)| host.to_owned());
         let address = optional(text, address)?;
         a.admin = address.map(|address| AdminAddress { address, name });
         Ok(())
-    },
-}];
+    })];
 
 /// Keys for graceful shutdown.
-const SHUTDOWN: &[Key<Agent>] = &[Key {
-    name: "grace-period",
-    value: "DURATION",
-    default: "1m",
-    help: "Maximum time for in-flight requests to finish after a shutdown signal. For pico http \
+const SHUTDOWN: &[Key<Agent>] = &[key("grace-period", "DURATION", "1m")
+    .help(
+        "Maximum time for in-flight requests to finish after a shutdown signal. For pico http \
            and pico tcp on a terminal, the default is 1s",
-    set: |a, text| duration(text).map(|found| a.settings.grace = found),
-}];
+    )
+    .set(|a, text| duration(text).map(|found| a.settings.grace = found))];
 
 /// Keys for the log and the access log.
 const LOGGING: &[Key<Agent>] = &[
-    Key {
-        name: "log.level",
-        value: "LEVEL",
-        default: "warn",
-        help: "Log level: off, error, warn, info or debug. Override it per component (request, \
+    key("log.level", "LEVEL", "warn")
+        .help(
+            "Log level: off, error, warn, info or debug. Override it per component (request, \
                tunnel, service, process) as in warn,tunnel=info. If not set, events that the \
                agent prints on standard output are not also logged",
-        set: |a, text| Levels::parse(text, &PARTS).map(|found| a.logs.levels = found),
-    },
+        )
+        .set(|a, text| Levels::parse(text, &PARTS).map(|found| a.logs.levels = found)),
     Key::log_format(|a, text| Format::parse(text).map(|found| a.logs.format = found)),
-    Key {
-        name: "access-log.file",
-        value: "FILE",
-        default: "",
-        help: "File to which the agent appends one line per request",
-        set: |a, text| file(&mut a.access_log.file, text),
-    },
-    Key {
-        name: "access-log.format",
-        value: "text|json",
-        default: "text",
-        help: "Format of the access log",
-        set: |a, text| {
+    key("access-log.file", "FILE", "")
+        .help("File to which the agent appends one line per request")
+        .set(|a, text| file(&mut a.access_log.file, text)),
+    key("access-log.format", "text|json", "text").help("Format of the access log").set(
+        |a, text| {
             keyword(text, &[("text", false), ("json", true)]).map(|found| a.access_log.json = found)
         },
-    },
-    Key {
-        name: "access-log.query",
-        value: "true|false",
-        default: "false",
-        help: "Include query strings in the access log and all other request output. Query \
+    ),
+    key("access-log.query", "true|false", "false")
+        .help(
+            "Include query strings in the access log and all other request output. Query \
                strings may contain secrets",
-        set: |a, text| flag(text).map(|found| a.settings.log_queries = found),
-    },
+        )
+        .set(|a, text| flag(text).map(|found| a.settings.log_queries = found)),
 ];
 
 /// The number of worker threads.
-const WORKERS: &[Key<Agent>] = &[Key {
-    name: "workers",
-    value: "NUMBER",
-    default: "1",
-    help: "Number of worker threads. Listeners are divided among the workers, so the agent \
+const WORKERS: &[Key<Agent>] = &[key("workers", "NUMBER", "1")
+    .help(
+        "Number of worker threads. Listeners are divided among the workers, so the agent \
            starts at most one worker per listener",
-    set: |a, text| workers(text).map(|found| a.workers = found),
-}];
+    )
+    .set(|a, text| workers(text).map(|found| a.workers = found))];
 
 /// The log components that an agent has.
 const PARTS: [Part; 4] = [Part::Request, Part::Tunnel, Part::Service, Part::Process];

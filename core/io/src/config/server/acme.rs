@@ -2,7 +2,7 @@
 
 use super::Server;
 use crate::config::ConfigErrors;
-use crate::config::key::Key;
+use crate::config::key::{Key, key};
 use crate::config::tls;
 use crate::config::value::{address, flag, host_name, items, optional};
 use crate::http_client::Url;
@@ -67,13 +67,12 @@ pub(super) struct Unchecked {
 }
 
 pub(super) const KEYS: &[Key<Server>] = &[
-    Key {
-        name: "acme.domains",
-        value: "NAME...!",
-        default: "",
-        help: "Obtain and renew a certificate for this name, such as example.com or \
+    key("acme.domains", "NAME...!", "")
+        .help(
+            "Obtain and renew a certificate for this name, such as example.com or \
                *.example.com, and enable HTTPS on the proxy port",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             let domains = &mut s.acme_keys.domains;
             if text.is_empty() {
                 domains.clear();
@@ -86,118 +85,69 @@ pub(super) const KEYS: &[Key<Server>] = &[
                 }
             }
             Ok(())
-        },
-    },
-    Key {
-        name: "acme.accept-terms",
-        value: "true|false",
-        default: "false",
-        help: "Agree to the CA's terms of service, which is required. Exact hosts in endpoint \
+        }),
+    key("acme.accept-terms", "true|false", "false")
+        .help(
+            "Agree to the CA's terms of service, which is required. Exact hosts in endpoint \
                rules then get certificates too",
-        set: |s, text| flag(text).map(|found| s.acme_keys.accept_terms = found),
-    },
-    Key {
-        name: "acme.email",
-        value: "EMAIL",
-        default: "",
-        help: "Contact address for the account at the CA",
-        set: |s, text| optional(text, email).map(|found| s.acme_keys.email = found),
-    },
-    Key {
-        name: "acme.directory",
-        value: "URL",
-        default: LETS_ENCRYPT,
-        help: "Directory URL of the ACME CA",
-        set: |s, text| {
+        )
+        .set(|s, text| flag(text).map(|found| s.acme_keys.accept_terms = found)),
+    key("acme.email", "EMAIL", "")
+        .help("Contact address for the account at the CA")
+        .set(|s, text| optional(text, email).map(|found| s.acme_keys.email = found)),
+    key("acme.directory", "URL", LETS_ENCRYPT).help("Directory URL of the ACME CA").set(
+        |s, text| {
             tls::name(&mut s.acme_keys.directory, if text == LETS_ENCRYPT { "" } else { text })
         },
-    },
-    Key {
-        name: "acme.root-cas",
-        value: "FILE",
-        default: "",
-        help: "CA certificates to trust for acme.directory, in addition to the system's root CAs",
-        set: |s, text| tls::file(&mut s.acme_keys.root_cas, text),
-    },
-    Key {
-        name: "acme.profile",
-        value: "NAME",
-        default: "",
-        help: "Certificate profile to request, such as shortlived. If not set, the CA chooses",
-        set: |s, text| tls::name(&mut s.acme_keys.profile, text),
-    },
-    Key {
-        name: "acme.eab.key-id",
-        value: "NAME",
-        default: "",
-        help: "Key ID for external account binding (EAB), if the CA requires it",
-        set: |s, text| tls::name(&mut s.acme_keys.key_id, text),
-    },
-    Key {
-        name: "acme.eab.hmac-key",
-        value: "KEY",
-        default: "",
-        help: "HMAC key for external account binding, in base64url as the CA provides it",
-        set: |s, text| {
+    ),
+    key("acme.root-cas", "FILE", "")
+        .help("CA certificates to trust for acme.directory, in addition to the system's root CAs")
+        .set(|s, text| tls::file(&mut s.acme_keys.root_cas, text)),
+    key("acme.profile", "NAME", "")
+        .help("Certificate profile to request, such as shortlived. If not set, the CA chooses")
+        .set(|s, text| tls::name(&mut s.acme_keys.profile, text)),
+    key("acme.eab.key-id", "NAME", "")
+        .help("Key ID for external account binding (EAB), if the CA requires it")
+        .set(|s, text| tls::name(&mut s.acme_keys.key_id, text)),
+    key("acme.eab.hmac-key", "KEY", "")
+        .help("HMAC key for external account binding, in base64url as the CA provides it")
+        .set(|s, text| {
             s.acme_keys.hmac_key = (!text.is_empty()).then(|| Secret(text.into()));
             Ok(())
-        },
-    },
-    Key {
-        name: "acme.eab.hmac-key-file",
-        value: "FILE",
-        default: "",
-        help: "File with the HMAC key, instead of acme.eab.hmac-key",
-        set: |s, text| tls::file(&mut s.acme_keys.hmac_key_file, text),
-    },
-    Key {
-        name: "acme.dns.bind-addr",
-        value: "HOST:PORT",
-        default: "",
-        help: "Address on which to answer DNS challenges (UDP and TCP), usually :53. Delegate \
+        }),
+    key("acme.eab.hmac-key-file", "FILE", "")
+        .help("File with the HMAC key, instead of acme.eab.hmac-key")
+        .set(|s, text| tls::file(&mut s.acme_keys.hmac_key_file, text)),
+    key("acme.dns.bind-addr", "HOST:PORT", "")
+        .help(
+            "Address on which to answer DNS challenges (UDP and TCP), usually :53. Delegate \
                _acme-challenge.DOMAIN to the nodes with an NS record",
-        set: |s, text| optional(text, address).map(|found| s.acme_keys.dns_address = found),
-    },
-    Key {
-        name: "acme.dns.name-server",
-        value: "NAME",
-        default: "(the domain itself)",
-        help: "Host name to which that NS record points",
-        set: |s, text| optional(text, name_server).map(|found| s.acme_keys.name_server = found),
-    },
-    Key {
-        name: "acme.dns.command",
-        value: "COMMAND",
-        default: "",
-        help: "Program that publishes DNS challenges, instead of acme.dns.bind-addr. It receives \
+        )
+        .set(|s, text| optional(text, address).map(|found| s.acme_keys.dns_address = found)),
+    key("acme.dns.name-server", "NAME", "(the domain itself)")
+        .help("Host name to which that NS record points")
+        .set(|s, text| optional(text, name_server).map(|found| s.acme_keys.name_server = found)),
+    key("acme.dns.command", "COMMAND", "")
+        .help(
+            "Program that publishes DNS challenges, instead of acme.dns.bind-addr. It receives \
                the arguments present or cleanup, the name of the TXT record, and its value",
-        set: |s, text| command(text).map(|found| s.acme_keys.dns_command = found),
-    },
-    Key {
-        name: "acme.export-dir",
-        value: "DIR",
-        default: "",
-        help: "Directory that receives each certificate with its private key as NAME.pem, for a \
+        )
+        .set(|s, text| command(text).map(|found| s.acme_keys.dns_command = found)),
+    key("acme.export-dir", "DIR", "")
+        .help(
+            "Directory that receives each certificate with its private key as NAME.pem, for a \
                web server in front of the node",
-        set: |s, text| tls::file(&mut s.acme_keys.export_dir, text),
-    },
+        )
+        .set(|s, text| tls::file(&mut s.acme_keys.export_dir, text)),
 ];
 
-pub(super) const UPSTREAM: &[Key<Server>] = &[Key {
-    name: "upstream.tls.acme",
-    value: "true|false",
-    default: "false",
-    help: "Enable TLS with the automatic certificates of acme.domains",
-    set: |s, text| flag(text).map(|found| s.acme_keys.upstream = found),
-}];
+pub(super) const UPSTREAM: &[Key<Server>] = &[key("upstream.tls.acme", "true|false", "false")
+    .help("Enable TLS with the automatic certificates of acme.domains")
+    .set(|s, text| flag(text).map(|found| s.acme_keys.upstream = found))];
 
-pub(super) const ADMIN: &[Key<Server>] = &[Key {
-    name: "admin.tls.acme",
-    value: "true|false",
-    default: "false",
-    help: "Enable TLS with the automatic certificates of acme.domains",
-    set: |s, text| flag(text).map(|found| s.acme_keys.admin = found),
-}];
+pub(super) const ADMIN: &[Key<Server>] = &[key("admin.tls.acme", "true|false", "false")
+    .help("Enable TLS with the automatic certificates of acme.domains")
+    .set(|s, text| flag(text).map(|found| s.acme_keys.admin = found))];
 
 impl Server {
     /// Validates the ACME keys, and sets `acme` if they enable automatic certificates.

@@ -1,7 +1,7 @@
 //! Configuration keys for the history and the webhook.
 
 use super::Server;
-use crate::config::key::Key;
+use crate::config::key::{Key, key};
 use crate::config::value::{append, duration, flag, items};
 use crate::config::{ConfigErrors, tls};
 use crate::parse::suggest::one_of;
@@ -24,88 +24,58 @@ pub(crate) struct History {
 }
 
 pub(super) const KEYS: &[Key<Server>] = &[
-    Key {
-        name: "history.retention",
-        value: "DURATION",
-        default: "7d",
-        help: "How long to keep the history of agents' connections. 0 disables the history, the \
+    key("history.retention", "DURATION", "7d")
+        .help(
+            "How long to keep the history of agents' connections. 0 disables the history, the \
                list of agents and the webhook",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             let found = duration(text)?;
             if !found.is_zero() && !(RETENTION_MIN..=RETENTION_MAX).contains(&found) {
                 return Err(format!("expected 0, or a duration from 1s to 1y, not {text:?}"));
             }
             s.history.retention = found;
             Ok(())
-        },
-    },
-    Key {
-        name: "webhook.url",
-        value: "URL",
-        default: "",
-        help: "URL that receives a POST request when an endpoint goes offline or comes back",
-        set: |s, text| {
+        }),
+    key("webhook.url", "URL", "")
+        .help("URL that receives a POST request when an endpoint goes offline or comes back")
+        .set(|s, text| {
             s.history.url = text.into();
             Ok(())
-        },
-    },
-    Key {
-        name: "webhook.secret-file",
-        value: "FILE!",
-        default: "",
-        help: "File with the secret that signs the webhook's requests, such as a key from pico \
+        }),
+    key("webhook.secret-file", "FILE!", "")
+        .help(
+            "File with the secret that signs the webhook's requests, such as a key from pico \
                keygen",
-        set: |s, text| tls::file(&mut s.history.secret_file, text),
-    },
-    Key {
-        name: "webhook.delay",
-        value: "DURATION",
-        default: "30s",
-        help: "How long an endpoint must stay offline or online before the change is reported",
-        set: |s, text| {
+        )
+        .set(|s, text| tls::file(&mut s.history.secret_file, text)),
+    key("webhook.delay", "DURATION", "30s")
+        .help("How long an endpoint must stay offline or online before the change is reported")
+        .set(|s, text| {
             let found = duration(text)?;
             if found > DELAY_MAX {
                 return Err(format!("expected a duration of at most 1d, not {text:?}"));
             }
             s.history.webhook.delay = found;
             Ok(())
-        },
-    },
-    Key {
-        name: "webhook.endpoints",
-        value: "PATTERN...",
-        default: "",
-        help: "Report only endpoints that match this pattern, such as customer-*",
-        set: |s, text| append(&mut s.history.webhook.endpoints, text, patterns),
-    },
-    Key {
-        name: "webhook.ignore-endpoints",
-        value: "PATTERN...",
-        default: "",
-        help: "Do not report endpoints that match this pattern, such as preview-*",
-        set: |s, text| append(&mut s.history.webhook.ignored_endpoints, text, patterns),
-    },
-    Key {
-        name: "webhook.ignore-reasons",
-        value: "REASON...",
-        default: "",
-        help: "Do not report outages with this reason, such as shutdown",
-        set: |s, text| append(&mut s.history.webhook.ignored_reasons, text, reasons),
-    },
-    Key {
-        name: "webhook.text-only",
-        value: "true|false",
-        default: "false",
-        help: "Send only the text field, for chats that reject the other fields, such as Mattermost",
-        set: |s, text| flag(text).map(|found| s.history.webhook.is_text_only = found),
-    },
-    Key {
-        name: "webhook.tls.root-cas",
-        value: "FILE!",
-        default: "",
-        help: "PEM file with CAs to trust for webhook.url, in addition to the system's",
-        set: |s, text| tls::file(&mut s.history.root_cas, text),
-    },
+        }),
+    key("webhook.endpoints", "PATTERN...", "")
+        .help("Report only endpoints that match this pattern, such as customer-*")
+        .set(|s, text| append(&mut s.history.webhook.endpoints, text, patterns)),
+    key("webhook.ignore-endpoints", "PATTERN...", "")
+        .help("Do not report endpoints that match this pattern, such as preview-*")
+        .set(|s, text| append(&mut s.history.webhook.ignored_endpoints, text, patterns)),
+    key("webhook.ignore-reasons", "REASON...", "")
+        .help("Do not report outages with this reason, such as shutdown")
+        .set(|s, text| append(&mut s.history.webhook.ignored_reasons, text, reasons)),
+    key("webhook.text-only", "true|false", "false")
+        .help(
+            "Send only the text field, for chats that reject the other fields, such as Mattermost",
+        )
+        .set(|s, text| flag(text).map(|found| s.history.webhook.is_text_only = found)),
+    key("webhook.tls.root-cas", "FILE!", "")
+        .help("PEM file with CAs to trust for webhook.url, in addition to the system's")
+        .set(|s, text| tls::file(&mut s.history.root_cas, text)),
 ];
 
 impl History {

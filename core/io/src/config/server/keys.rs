@@ -2,7 +2,7 @@
 
 use super::{FIELDS_MAX, HEAD_MAX, Server, acme, fixed_ports, quotas};
 use crate::config::auth::port_auth;
-use crate::config::key::{Key, Keys};
+use crate::config::key::{Key, Keys, key};
 use crate::config::tls::{self, port_tls};
 use crate::config::value::{
     FOREVER, address, append, count, duration, flag, host_name, host_names, name, networks,
@@ -77,559 +77,389 @@ pub static KEYS: Keys<Server> = Keys {
 
 /// Addresses of the proxy port, to which clients connect.
 const PROXY: &[Key<Server>] = &[
-    Key {
-        name: "proxy.bind-addr",
-        value: "HOST:PORT",
-        default: ":8001",
-        help: "Address to listen on for clients",
-        set: |s, text| address(text).map(|found| s.proxy = found),
-    },
-    Key {
-        name: "proxy.redirect-addr",
-        value: "HOST:PORT",
-        default: "",
-        help: "Address of an additional plain HTTP port that redirects clients to HTTPS and \
+    key("proxy.bind-addr", "HOST:PORT", ":8001")
+        .help("Address to listen on for clients")
+        .set(|s, text| address(text).map(|found| s.proxy = found)),
+    key("proxy.redirect-addr", "HOST:PORT", "")
+        .help(
+            "Address of an additional plain HTTP port that redirects clients to HTTPS and \
                answers ACME HTTP challenges",
-        set: |s, text| optional(text, address).map(|found| s.redirect = found),
-    },
-    Key {
-        name: "proxy.redirect-port",
-        value: "NUMBER",
-        default: "(the port of proxy.bind-addr)",
-        help: "HTTPS port to use in redirects, if the public port differs from the port in \
+        )
+        .set(|s, text| optional(text, address).map(|found| s.redirect = found)),
+    key("proxy.redirect-port", "NUMBER", "(the port of proxy.bind-addr)")
+        .help(
+            "HTTPS port to use in redirects, if the public port differs from the port in \
                proxy.bind-addr",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             let port = text.parse().ok().filter(|port| *port > 0);
             let wrong = || format!("expected a port from 1 to 65535, not {text:?}");
             s.node.redirect = Some(port.ok_or_else(wrong)?);
             Ok(())
-        },
-    },
-    Key {
-        name: "proxy.tcp",
-        value: "bind-addr=HOST:PORT,endpoint=NAME...",
-        default: "",
-        help: "Fixed port whose connections all go to one TCP endpoint. Add proxy-protocol=true to \
+        }),
+    key("proxy.tcp", "bind-addr=HOST:PORT,endpoint=NAME...", "")
+        .help(
+            "Fixed port whose connections all go to one TCP endpoint. Add proxy-protocol=true to \
                require a PROXY protocol header. In a file, each port is a mapping with these keys",
-        set: fixed_ports::set,
-    },
-    Key {
-        name: "proxy.public-url",
-        value: "https://*.DOMAIN",
-        default: "",
-        help: "Public URL of the endpoints, where * stands for the whole endpoint name, including \
+        )
+        .set(fixed_ports::set),
+    key("proxy.public-url", "https://*.DOMAIN", "")
+        .help(
+            "Public URL of the endpoints, where * stands for the whole endpoint name, including \
                any dots. The node routes by this domain, and sends the URL to agents",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             let wrong = || format!("expected a URL like https://*.example.com, not {text:?}");
             let found = PublicUrl::parse(text);
             s.node.public_url = if text.is_empty() { None } else { Some(found.ok_or_else(wrong)?) };
             Ok(())
-        },
-    },
+        }),
 ];
 
 /// Timeouts on the proxy port.
 const PROXY_TIMEOUTS: &[Key<Server>] = &[
-    Key {
-        name: "proxy.timeout.head",
-        value: "DURATION",
-        default: "10s",
-        help: "Maximum time to receive the request line and headers",
-        set: |s, text| timeout(text).map(|found| s.limits.head_timeout = found),
-    },
-    Key {
-        name: "proxy.timeout.response",
-        value: "DURATION",
-        default: "10m",
-        help: "Maximum time to wait for a response to start after the last byte of the request \
+    key("proxy.timeout.head", "DURATION", "10s")
+        .help("Maximum time to receive the request line and headers")
+        .set(|s, text| timeout(text).map(|found| s.limits.head_timeout = found)),
+    key("proxy.timeout.response", "DURATION", "10m")
+        .help(
+            "Maximum time to wait for a response to start after the last byte of the request \
                was forwarded",
-        set: |s, text| timeout(text).map(|found| s.limits.response_timeout = found),
-    },
-    Key {
-        name: "proxy.timeout.body",
-        value: "DURATION",
-        default: "5m",
-        help: "Maximum time to wait for more of a request body",
-        set: |s, text| timeout(text).map(|found| s.limits.body_timeout = found),
-    },
-    Key {
-        name: "proxy.timeout.write",
-        value: "DURATION",
-        default: "5m",
-        help: "Maximum time to wait for a client that has stopped reading",
-        set: |s, text| timeout(text).map(|found| s.limits.write_timeout = found),
-    },
-    Key {
-        name: "proxy.timeout.idle",
-        value: "DURATION",
-        default: "11m",
-        help: "Maximum time that a client connection may stay idle between requests (keep-alive \
+        )
+        .set(|s, text| timeout(text).map(|found| s.limits.response_timeout = found)),
+    key("proxy.timeout.body", "DURATION", "5m")
+        .help("Maximum time to wait for more of a request body")
+        .set(|s, text| timeout(text).map(|found| s.limits.body_timeout = found)),
+    key("proxy.timeout.write", "DURATION", "5m")
+        .help("Maximum time to wait for a client that has stopped reading")
+        .set(|s, text| timeout(text).map(|found| s.limits.write_timeout = found)),
+    key("proxy.timeout.idle", "DURATION", "11m")
+        .help(
+            "Maximum time that a client connection may stay idle between requests (keep-alive \
                timeout)",
-        set: |s, text| timeout(text).map(|found| s.limits.idle_timeout = found),
-    },
-    Key {
-        name: "proxy.timeout.tcp-idle",
-        value: "DURATION",
-        default: "off",
-        help: "Reset a connection to a TCP endpoint after it has carried no data for this long",
-        set: |s, text| {
+        )
+        .set(|s, text| timeout(text).map(|found| s.limits.idle_timeout = found)),
+    key("proxy.timeout.tcp-idle", "DURATION", "off")
+        .help("Reset a connection to a TCP endpoint after it has carried no data for this long")
+        .set(|s, text| {
             let is_off = text.eq_ignore_ascii_case("off");
             s.options.tcp_idle_timeout = Some(timeout(text)?).filter(|_| !is_off);
             Ok(())
-        },
-    },
-    Key {
-        name: "proxy.timeout.discard",
-        value: "DURATION",
-        default: "1m",
-        help: "Maximum time to discard the rest of a request body after the response has been sent",
-        set: |s, text| timeout(text).map(|found| s.limits.discard_timeout = found),
-    },
-    Key {
-        name: "proxy.half-close",
-        value: "abort|keep",
-        default: "abort",
-        help: "What to do if a client half-closes its connection (sends FIN) and the response \
+        }),
+    key("proxy.timeout.discard", "DURATION", "1m")
+        .help("Maximum time to discard the rest of a request body after the response has been sent")
+        .set(|s, text| timeout(text).map(|found| s.limits.discard_timeout = found)),
+    key("proxy.half-close", "abort|keep", "abort")
+        .help(
+            "What to do if a client half-closes its connection (sends FIN) and the response \
                makes no progress: abort the request after 1s, or keep waiting",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             let known = [("abort", Limits::default().half_close_timeout), ("keep", FOREVER)];
             keyword(text, &known).map(|found| s.limits.half_close_timeout = found)
-        },
-    },
+        }),
 ];
 
 /// Size and concurrency limits on the proxy port.
 const PROXY_LIMITS: &[Key<Server>] = &[
-    Key {
-        name: "proxy.limit.connections",
-        value: "NUMBER",
-        default: "65536",
-        help: "Maximum number of connections per worker, across all ports",
-        set: |s, text| count(text, 1 << 24).map(|found| s.limits.connections = found),
-    },
-    Key {
-        name: "proxy.limit.head",
-        value: "SIZE",
-        default: "64KiB",
-        help: "Maximum size of the start line and headers of a request or response",
-        set: |s, text| size_within(text, 1024, HEAD_MAX).map(|found| s.limits.head_bytes = found),
-    },
-    Key {
-        name: "proxy.limit.headers",
-        value: "NUMBER",
-        default: "1000",
-        help: "Maximum number of headers in a request or response",
-        set: |s, text| count(text, FIELDS_MAX).map(|found| s.limits.head_fields = found),
-    },
-    Key {
-        name: "proxy.limit.streams",
-        value: "NUMBER",
-        default: "1024",
-        help: "Maximum number of concurrent requests per HTTP/2 connection, capped at \
+    key("proxy.limit.connections", "NUMBER", "65536")
+        .help("Maximum number of connections per worker, across all ports")
+        .set(|s, text| count(text, 1 << 24).map(|found| s.limits.connections = found)),
+    key("proxy.limit.head", "SIZE", "64KiB")
+        .help("Maximum size of the start line and headers of a request or response")
+        .set(|s, text| size_within(text, 1024, HEAD_MAX).map(|found| s.limits.head_bytes = found)),
+    key("proxy.limit.headers", "NUMBER", "1000")
+        .help("Maximum number of headers in a request or response")
+        .set(|s, text| count(text, FIELDS_MAX).map(|found| s.limits.head_fields = found)),
+    key("proxy.limit.streams", "NUMBER", "1024")
+        .help(
+            "Maximum number of concurrent requests per HTTP/2 connection, capped at \
                upstream.limit.streams",
-        set: |s, text| count(text, 4096).map(|found| s.limits.client_streams = found),
-    },
+        )
+        .set(|s, text| count(text, 4096).map(|found| s.limits.client_streams = found)),
 ];
 
 /// Keys that control how the proxy port accepts and forwards requests.
 const PROXY_FORWARDING: &[Key<Server>] = &[
-    Key {
-        name: "proxy.trusted-proxies",
-        value: "NETWORK...",
-        default: "",
-        help: "Network (CIDR) of an HTTP proxy or load balancer whose X-Forwarded-* headers are \
+    key("proxy.trusted-proxies", "NETWORK...", "")
+        .help(
+            "Network (CIDR) of an HTTP proxy or load balancer whose X-Forwarded-* headers are \
                trusted",
-        set: |s, text| append(&mut s.node.trusted_proxies, text, networks),
-    },
-    Key {
-        name: "proxy.layer4-proxies",
-        value: "NETWORK...",
-        default: "(proxy.trusted-proxies)",
-        help: "Network (CIDR) of a layer 4 (TCP) load balancer. Its PROXY protocol headers are \
+        )
+        .set(|s, text| append(&mut s.node.trusted_proxies, text, networks)),
+    key("proxy.layer4-proxies", "NETWORK...", "(proxy.trusted-proxies)")
+        .help(
+            "Network (CIDR) of a layer 4 (TCP) load balancer. Its PROXY protocol headers are \
                trusted, and its health checks of fixed ports do not reach services",
-        set: |s, text| append(&mut s.options.layer4_proxies, text, networks),
-    },
-    Key {
-        name: "proxy.proxy-protocol",
-        value: "true|false",
-        default: "false",
-        help: "Read the client's address from a PROXY protocol header (version 1 or 2) on the \
+        )
+        .set(|s, text| append(&mut s.options.layer4_proxies, text, networks)),
+    key("proxy.proxy-protocol", "true|false", "false")
+        .help(
+            "Read the client's address from a PROXY protocol header (version 1 or 2) on the \
                proxy and redirect ports. Only proxy.layer4-proxies can then connect",
-        set: |s, text| flag(text).map(|found| s.proxy_protocol.proxy = found),
-    },
-    Key {
-        name: "proxy.endpoints-file",
-        value: "FILE!",
-        default: "",
-        help: "YAML file with per-endpoint rules: custom domains and access control",
-        set: |s, text| tls::file(&mut s.endpoints_file, text),
-    },
-    Key {
-        name: "proxy.error-page",
-        value: "FILE",
-        default: "(a built-in page)",
-        help: "HTML template of the error page for browsers, with the placeholders {{status}}, \
+        )
+        .set(|s, text| flag(text).map(|found| s.proxy_protocol.proxy = found)),
+    key("proxy.endpoints-file", "FILE!", "")
+        .help("YAML file with per-endpoint rules: custom domains and access control")
+        .set(|s, text| tls::file(&mut s.endpoints_file, text)),
+    key("proxy.error-page", "FILE", "(a built-in page)")
+        .help(
+            "HTML template of the error page for browsers, with the placeholders {{status}}, \
                {{code}}, {{title}}, {{message}} and {{request_id}}",
-        set: |s, text| tls::file(&mut s.error_page_file, text),
-    },
-    Key {
-        name: "proxy.endpoint-header",
-        value: "true|false",
-        default: "true",
-        help: "Let clients select the endpoint with the x-pico-endpoint header. If false, the \
+        )
+        .set(|s, text| tls::file(&mut s.error_page_file, text)),
+    key("proxy.endpoint-header", "true|false", "true")
+        .help(
+            "Let clients select the endpoint with the x-pico-endpoint header. If false, the \
                header is ignored and only the host name selects the endpoint",
-        set: |s, text| flag(text).map(|found| s.options.ignore_endpoint_header = !found),
-    },
-    Key {
-        name: "proxy.tenant-api",
-        value: "true|false",
-        default: "false",
-        help: "Serve the API and the dashboard for tenants under /pico/v1/api/, at the domain of \
+        )
+        .set(|s, text| flag(text).map(|found| s.options.ignore_endpoint_header = !found)),
+    key("proxy.tenant-api", "true|false", "false")
+        .help(
+            "Serve the API and the dashboard for tenants under /pico/v1/api/, at the domain of \
                proxy.public-url and at IP addresses. Admin tokens are not accepted there",
-        set: |s, text| flag(text).map(|found| s.options.tenant_api = found),
-    },
-    Key {
-        name: "proxy.via",
-        value: "true|false",
-        default: "false",
-        help: "Add a Via header to requests. Some services do not compress responses if this \
+        )
+        .set(|s, text| flag(text).map(|found| s.options.tenant_api = found)),
+    key("proxy.via", "true|false", "false")
+        .help(
+            "Add a Via header to requests. Some services do not compress responses if this \
                header is present",
-        set: |s, text| flag(text).map(|found| s.node.via = found),
-    },
-    Key {
-        name: "proxy.agents",
-        value: "true|false",
-        default: "false",
-        help: "Also accept agents on the proxy port, so that agents and clients share one address",
-        set: |s, text| flag(text).map(|found| s.node.agents_at_proxy = found),
-    },
-    Key {
-        name: "proxy.http2",
-        value: "true|false",
-        default: "true",
-        help: "Accept HTTP/2 from clients in addition to HTTP/1",
-        set: |s, text| flag(text).map(|found| s.node.http2 = found),
-    },
+        )
+        .set(|s, text| flag(text).map(|found| s.node.via = found)),
+    key("proxy.agents", "true|false", "false")
+        .help("Also accept agents on the proxy port, so that agents and clients share one address")
+        .set(|s, text| flag(text).map(|found| s.node.agents_at_proxy = found)),
+    key("proxy.http2", "true|false", "true")
+        .help("Accept HTTP/2 from clients in addition to HTTP/1")
+        .set(|s, text| flag(text).map(|found| s.node.http2 = found)),
 ];
 
 /// The key that forwards client certificates to services.
-const CLIENT_CERT: &[Key<Server>] = &[Key {
-    name: "proxy.tls.forward-client-cert",
-    value: "true|false",
-    default: "false",
-    help: "Forward the client certificate to services in the Client-Cert header",
-    set: |s, text| flag(text).map(|found| s.node.client_cert = found),
-}];
+const CLIENT_CERT: &[Key<Server>] = &[key("proxy.tls.forward-client-cert", "true|false", "false")
+    .help("Forward the client certificate to services in the Client-Cert header")
+    .set(|s, text| flag(text).map(|found| s.node.client_cert = found))];
 
 /// Keys for the upstream port, to which agents connect.
 const UPSTREAM: &[Key<Server>] = &[
-    Key {
-        name: "upstream.bind-addr",
-        value: "HOST:PORT",
-        default: ":8002",
-        help: "Address to listen on for agents",
-        set: |s, text| address(text).map(|found| s.upstream = found),
-    },
-    Key {
-        name: "upstream.proxy-protocol",
-        value: "true|false",
-        default: "false",
-        help: "Read the agent's address from a PROXY protocol header (version 1 or 2). Only \
+    key("upstream.bind-addr", "HOST:PORT", ":8002")
+        .help("Address to listen on for agents")
+        .set(|s, text| address(text).map(|found| s.upstream = found)),
+    key("upstream.proxy-protocol", "true|false", "false")
+        .help(
+            "Read the agent's address from a PROXY protocol header (version 1 or 2). Only \
                proxy.layer4-proxies can then connect",
-        set: |s, text| flag(text).map(|found| s.proxy_protocol.upstream = found),
-    },
-    Key {
-        name: "upstream.heartbeat",
-        value: "DURATION",
-        default: "10s",
-        help: "Interval between pings on a tunnel. A tunnel is closed after two intervals \
+        )
+        .set(|s, text| flag(text).map(|found| s.proxy_protocol.upstream = found)),
+    key("upstream.heartbeat", "DURATION", "10s")
+        .help(
+            "Interval between pings on a tunnel. A tunnel is closed after two intervals \
                without incoming data. Only with the default, its TCP connections and WebSockets \
                survive an outage of 90s",
-        set: |s, text| positive(text).map(|found| s.limits.heartbeat = found),
-    },
-    Key {
-        name: "upstream.timeout.write",
-        value: "DURATION",
-        default: "30s",
-        help: "Maximum time to wait for an agent or another node that has stopped reading. A \
+        )
+        .set(|s, text| positive(text).map(|found| s.limits.heartbeat = found)),
+    key("upstream.timeout.write", "DURATION", "30s")
+        .help(
+            "Maximum time to wait for an agent or another node that has stopped reading. A \
                value of 30s or more can be extended for an agent's TCP connections and WebSockets",
-        set: |s, text| timeout(text).map(|found| s.limits.tunnel_write_timeout = found),
-    },
-    Key {
-        name: "upstream.limit.streams",
-        value: "NUMBER",
-        default: "1024",
-        help: "Maximum number of concurrent requests per tunnel",
-        set: |s, text| count(text, 1 << 20).map(|found| s.limits.streams = found),
-    },
-    Key {
-        name: "upstream.limit.stream-window",
-        value: "SIZE",
-        default: "16MiB",
-        help: "Maximum flow-control window (bytes in flight) per request",
-        set: |s, text| {
+        )
+        .set(|s, text| timeout(text).map(|found| s.limits.tunnel_write_timeout = found)),
+    key("upstream.limit.streams", "NUMBER", "1024")
+        .help("Maximum number of concurrent requests per tunnel")
+        .set(|s, text| count(text, 1 << 20).map(|found| s.limits.streams = found)),
+    key("upstream.limit.stream-window", "SIZE", "16MiB")
+        .help("Maximum flow-control window (bytes in flight) per request")
+        .set(|s, text| {
             size_within(text, 1 << 16, 1 << 30).map(|found| s.limits.window_bytes_max = found)
-        },
-    },
-    Key {
-        name: "upstream.limit.tunnel-window",
-        value: "SIZE",
-        default: "256MiB",
-        help: "Maximum bytes in flight for all requests on a tunnel. Must be at least 128KiB \
+        }),
+    key("upstream.limit.tunnel-window", "SIZE", "256MiB")
+        .help(
+            "Maximum bytes in flight for all requests on a tunnel. Must be at least 128KiB \
                times upstream.limit.streams",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             size_within(text, 1 << 17, 2_usize.saturating_pow(36))
                 .map(|found| s.limits.tunnel_bytes = found)
-        },
-    },
+        }),
 ];
 
 /// Keys that control how tunnels are rebalanced across nodes.
 const REBALANCE: &[Key<Server>] = &[
-    Key {
-        name: "upstream.rebalance.threshold",
-        value: "PERCENT|off",
-        default: "20%",
-        help: "Ask agents to move to other nodes when this node's tunnel count exceeds the \
+    key("upstream.rebalance.threshold", "PERCENT|off", "20%")
+        .help(
+            "Ask agents to move to other nodes when this node's tunnel count exceeds the \
                cluster average by more than this percentage",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             s.node.rebalance.threshold_permille = match text.to_ascii_lowercase().as_str() {
                 "off" => None,
                 _ => Some(permille(text, 100).map_err(or_off)?),
             };
             Ok(())
-        },
-    },
-    Key {
-        name: "upstream.rebalance.rate",
-        value: "PERCENT",
-        default: "0.5%",
-        help: "Maximum share of this node's tunnels to move per second. The limit is never below \
+        }),
+    key("upstream.rebalance.rate", "PERCENT", "0.5%")
+        .help(
+            "Maximum share of this node's tunnels to move per second. The limit is never below \
                one tunnel per second",
-        set: |s, text| permille(text, 1).map(|found| s.node.rebalance.rate_permille = found),
-    },
-    Key {
-        name: "upstream.rebalance.min",
-        value: "NUMBER",
-        default: "50",
-        help: "Do not rebalance while this node has this many tunnels or fewer",
-        set: |s, text| {
+        )
+        .set(|s, text| permille(text, 1).map(|found| s.node.rebalance.rate_permille = found)),
+    key("upstream.rebalance.min", "NUMBER", "50")
+        .help("Do not rebalance while this node has this many tunnels or fewer")
+        .set(|s, text| {
             let least = count(text, 2_usize.saturating_pow(32))?;
             s.node.rebalance.least = u64::try_from(least).unwrap_or(u64::MAX);
             Ok(())
-        },
-    },
+        }),
 ];
 
 /// Keys for the admin port.
 const ADMIN: &[Key<Server>] = &[
-    Key {
-        name: "admin.bind-addr",
-        value: "HOST:PORT",
-        default: "127.0.0.1:8003",
-        help: "Address to listen on for health checks, metrics and the status API",
-        set: |s, text| {
+    key("admin.bind-addr", "HOST:PORT", "127.0.0.1:8003")
+        .help("Address to listen on for health checks, metrics and the status API")
+        .set(|s, text| {
             s.admin = address(text)?;
             let named = text.rsplit_once(':').filter(|_| text.parse::<SocketAddr>().is_err());
             s.admin_name = named.and_then(|(host, _)| host_name(host).ok());
             Ok(())
-        },
-    },
-    Key {
-        name: "admin.slow-request",
-        value: "DURATION",
-        default: "1s",
-        help: "Time to the response headers from which pico status and pico explain treat a \
+        }),
+    key("admin.slow-request", "DURATION", "1s")
+        .help(
+            "Time to the response headers from which pico status and pico explain treat a \
                request as slow",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             // `None` stands for the default.
             s.options.slow_request = Some(timeout(text)?).filter(|it| it.as_millis() != 1_000);
             Ok(())
-        },
-    },
-    Key {
-        name: "admin.endpoint-metrics",
-        value: "NUMBER",
-        default: "off",
-        help: "Export Prometheus metrics by endpoint, for up to this many endpoints",
-        set: |s, text| {
+        }),
+    key("admin.endpoint-metrics", "NUMBER", "off")
+        .help("Export Prometheus metrics by endpoint, for up to this many endpoints")
+        .set(|s, text| {
             let is_off = text.eq_ignore_ascii_case("off");
             s.endpoint_metrics = if is_off { 0 } else { count(text, 10_000).map_err(or_off)? };
             Ok(())
-        },
-    },
-    Key {
-        name: "admin.allowed-hosts",
-        value: "NAME...!",
-        default: "",
-        help: "Host name that the admin port accepts besides IP addresses and localhost. If not \
+        }),
+    key("admin.allowed-hosts", "NAME...!", "")
+        .help(
+            "Host name that the admin port accepts besides IP addresses and localhost. If not \
                set, the port rejects other names only if it is on loopback and requires no token",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             if text.is_empty() {
                 s.options.admin_hosts = None;
                 return Ok(());
             }
             host_names(text)
                 .map(|found| s.options.admin_hosts.get_or_insert_default().extend(found))
-        },
-    },
+        }),
 ];
 
 /// Keys for the gossip port, to which other nodes connect.
 const GOSSIP: &[Key<Server>] = &[
-    Key {
-        name: "gossip.bind-addr",
-        value: "HOST:PORT",
-        default: "127.0.0.1:8004",
-        help: "Address to listen on for other nodes (TCP and UDP)",
-        set: |s, text| address(text).map(|found| s.gossip = found),
-    },
-    Key {
-        name: "gossip.advertise-addr",
-        value: "HOST:PORT",
-        default: "(the bound address)",
-        help: "Address at which other nodes reach the gossip port, if it differs from \
+    key("gossip.bind-addr", "HOST:PORT", "127.0.0.1:8004")
+        .help("Address to listen on for other nodes (TCP and UDP)")
+        .set(|s, text| address(text).map(|found| s.gossip = found)),
+    key("gossip.advertise-addr", "HOST:PORT", "(the bound address)")
+        .help(
+            "Address at which other nodes reach the gossip port, if it differs from \
                gossip.bind-addr. Must be an IP address, not a host name",
-        set: |s, text| reachable(text).map(|found| s.gossip_advertised = Some(found)),
-    },
+        )
+        .set(|s, text| reachable(text).map(|found| s.gossip_advertised = Some(found))),
 ];
 
 /// Keys for cluster identity, discovery and encryption.
 const CLUSTER: &[Key<Server>] = &[
-    Key {
-        name: "cluster.node-id",
-        value: "NAME",
-        default: "(pico- and a random suffix)",
-        help: "Unique ID of this node, at most 64 characters. Generated randomly if not set",
-        set: |s, text| {
+    key("cluster.node-id", "NAME", "(pico- and a random suffix)")
+        .help("Unique ID of this node, at most 64 characters. Generated randomly if not set")
+        .set(|s, text| {
             s.node.node_id = name(text)?;
             s.named = true;
             Ok(())
-        },
-    },
-    Key {
-        name: "cluster.name",
-        value: "NAME",
-        default: "pico",
-        help: "Name of the cluster, at most 64 characters",
-        set: |s, text| name(text).map(|found| s.cluster = found),
-    },
-    Key {
-        name: "cluster.join",
-        value: "HOST:PORT...",
-        default: "",
-        help: "Gossip address of a node to join. May also be a host name that resolves to \
+        }),
+    key("cluster.name", "NAME", "pico")
+        .help("Name of the cluster, at most 64 characters")
+        .set(|s, text| name(text).map(|found| s.cluster = found)),
+    key("cluster.join", "HOST:PORT...", "")
+        .help(
+            "Gossip address of a node to join. May also be a host name that resolves to \
                several nodes, or a DNS SRV name (_service._tcp.example.com) without a port",
-        set: |s, text| append(&mut s.join, text, seed_nodes),
-    },
-    Key {
-        name: "cluster.join-timeout",
-        value: "DURATION",
-        default: "10s",
-        help: "Maximum time to spend joining the cluster. After that, the node becomes ready \
+        )
+        .set(|s, text| append(&mut s.join, text, seed_nodes)),
+    key("cluster.join-timeout", "DURATION", "10s")
+        .help(
+            "Maximum time to spend joining the cluster. After that, the node becomes ready \
                with the routes that it has received so far",
-        set: |s, text| positive(text).map(|found| s.join_timeout = found),
-    },
-    Key {
-        name: "cluster.abort-if-join-fails",
-        value: "true|false",
-        default: "false",
-        help: "Exit with status 1 if no other node is found within cluster.join-timeout",
-        set: |s, text| flag(text).map(|found| s.abort = found),
-    },
-    Key {
-        name: "cluster.shortcut-requests",
-        value: "NUMBER|off",
-        default: "1000",
-        help: "Number of requests forwarded over one link within 10s after which the agent is \
+        )
+        .set(|s, text| positive(text).map(|found| s.join_timeout = found)),
+    key("cluster.abort-if-join-fails", "true|false", "false")
+        .help("Exit with status 1 if no other node is found within cluster.join-timeout")
+        .set(|s, text| flag(text).map(|found| s.abort = found)),
+    key("cluster.shortcut-requests", "NUMBER|off", "1000")
+        .help(
+            "Number of requests forwarded over one link within 10s after which the agent is \
                asked to open a shortcut (a direct tunnel) to the entry node",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             let off = text == "0" || text.eq_ignore_ascii_case("off");
             let many = if off { 0 } else { count(text, 1_000_000_000)? };
             s.node.shortcut_requests = u32::try_from(many).unwrap_or(u32::MAX);
             Ok(())
-        },
-    },
-    Key {
-        name: "cluster.keys",
-        value: "KEY...!",
-        default: "",
-        help: "Shared key from pico keygen that encrypts and authenticates traffic between \
+        }),
+    key("cluster.keys", "KEY...!", "")
+        .help(
+            "Shared key from pico keygen that encrypts and authenticates traffic between \
                nodes. The first key encrypts, and all keys are accepted",
-        set: |s, text| append(&mut s.keys, text, keys),
-    },
-    Key {
-        name: "cluster.keys-file",
-        value: "FILE!",
-        default: "",
-        help: "File with cluster keys, one per line, used in addition to cluster.keys",
-        set: |s, text| tls::file(&mut s.keys_file, text),
-    },
-    Key {
-        name: "cluster.revocations-file",
-        value: "FILE!",
-        default: "",
-        help: "File that stores token revocations (see pico revoke) across restarts",
-        set: |s, text| tls::file(&mut s.revocations_file, text),
-    },
-    Key {
-        name: "cluster.insecure",
-        value: "true|false",
-        default: "false",
-        help: "Allow the gossip port to listen on a non-loopback address without a cluster key. \
+        )
+        .set(|s, text| append(&mut s.keys, text, keys)),
+    key("cluster.keys-file", "FILE!", "")
+        .help("File with cluster keys, one per line, used in addition to cluster.keys")
+        .set(|s, text| tls::file(&mut s.keys_file, text)),
+    key("cluster.revocations-file", "FILE!", "")
+        .help("File that stores token revocations (see pico revoke) across restarts")
+        .set(|s, text| tls::file(&mut s.revocations_file, text)),
+    key("cluster.insecure", "true|false", "false")
+        .help(
+            "Allow the gossip port to listen on a non-loopback address without a cluster key. \
                Traffic between nodes is then unencrypted",
-        set: |s, text| flag(text).map(|found| s.insecure = found),
-    },
+        )
+        .set(|s, text| flag(text).map(|found| s.insecure = found)),
 ];
 
 /// Storage that outlasts a restart.
-const STATE: &[Key<Server>] = &[Key {
-    name: "state-dir",
-    value: "DIR!",
-    default: "",
-    help: "Directory in which the node keeps cluster state, such as token revocations, \
+const STATE: &[Key<Server>] = &[key("state-dir", "DIR!", "")
+    .help(
+        "Directory in which the node keeps cluster state, such as token revocations, \
            certificates and the history, across restarts. It is created if necessary. Each node \
            needs its own",
-    set: |s, text| tls::file(&mut s.state_dir, text),
-}];
+    )
+    .set(|s, text| tls::file(&mut s.state_dir, text))];
 
 /// Keys for graceful shutdown and worker threads.
 const PROCESS: &[Key<Server>] = &[
-    Key {
-        name: "drain-delay",
-        value: "DURATION",
-        default: "5s",
-        help: "After a shutdown signal, keep serving until no new request has arrived for this \
+    key("drain-delay", "DURATION", "5s")
+        .help(
+            "After a shutdown signal, keep serving until no new request has arrived for this \
                long, but for at most half of grace-period",
-        set: |s, text| duration(text).map(|found| s.node.drain_delay = found),
-    },
-    Key {
-        name: "grace-period",
-        value: "DURATION",
-        default: "1m",
-        help: "Maximum time for a graceful shutdown, including drain-delay. Requests still in \
+        )
+        .set(|s, text| duration(text).map(|found| s.node.drain_delay = found)),
+    key("grace-period", "DURATION", "1m")
+        .help(
+            "Maximum time for a graceful shutdown, including drain-delay. Requests still in \
                flight are then aborted, and closing takes up to 5s more",
-        set: |s, text| duration(text).map(|found| s.node.grace_period = found),
-    },
-    Key {
-        name: "workers",
-        value: "NUMBER",
-        default: "(one per core, up to 16)",
-        help: "Number of worker threads that handle requests",
-        set: |s, text| workers(text).map(|found| s.workers = found),
-    },
+        )
+        .set(|s, text| duration(text).map(|found| s.node.grace_period = found)),
+    key("workers", "NUMBER", "(one per core, up to 16)")
+        .help("Number of worker threads that handle requests")
+        .set(|s, text| workers(text).map(|found| s.workers = found)),
 ];
 
 /// Logging keys.
 const LOGGING: &[Key<Server>] = &[
-    Key {
-        name: "log.level",
-        value: "LEVEL",
-        default: "info",
-        help: "Log level: off, error, warn, info or debug. Override it per component (request, \
+    key("log.level", "LEVEL", "info")
+        .help(
+            "Log level: off, error, warn, info or debug. Override it per component (request, \
                upstream, cluster, process) as in warn,request=info",
-        set: |s, text| Levels::parse(text, &PARTS).map(|found| s.logs.levels = found),
-    },
+        )
+        .set(|s, text| Levels::parse(text, &PARTS).map(|found| s.logs.levels = found)),
     Key::log_format(|s, text| Format::parse(text).map(|found| s.logs.format = found)),
 ];
 

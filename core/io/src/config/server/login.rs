@@ -1,7 +1,7 @@
 //! Configuration keys for browser login.
 
 use super::Server;
-use crate::config::key::Key;
+use crate::config::key::{Key, key};
 use crate::config::value::{append, items, long_duration, optional};
 use crate::config::{ConfigErrors, tls};
 use crate::login::{Protocol, Provider, secrets, secure_url};
@@ -29,78 +29,50 @@ pub(super) struct Unchecked {
 }
 
 pub(super) const KEYS: &[Key<Server>] = &[
-    Key {
-        name: "login.issuer",
-        value: "URL!",
-        default: "",
-        help: "Issuer URL of the OpenID Connect provider for browser login, or https://github.com",
-        set: |s, text| tls::name(&mut s.login_keys.issuer, text),
-    },
-    Key {
-        name: "login.client-id",
-        value: "NAME",
-        default: "",
-        help: "Client ID of the application that is registered at the provider",
-        set: |s, text| optional(text, word).map(|found| s.login_keys.client_id = found),
-    },
-    Key {
-        name: "login.client-secret-file",
-        value: "FILE!",
-        default: "",
-        help: "File with the application's client secret, which also protects the session cookies. \
+    key("login.issuer", "URL!", "")
+        .help("Issuer URL of the OpenID Connect provider for browser login, or https://github.com")
+        .set(|s, text| tls::name(&mut s.login_keys.issuer, text)),
+    key("login.client-id", "NAME", "")
+        .help("Client ID of the application that is registered at the provider")
+        .set(|s, text| optional(text, word).map(|found| s.login_keys.client_id = found)),
+    key("login.client-secret-file", "FILE!", "")
+        .help(
+            "File with the application's client secret, which also protects the session cookies. \
                Further lines keep the sessions of earlier secrets valid",
-        set: |s, text| tls::file(&mut s.login_keys.secret_file, text),
-    },
-    Key {
-        name: "login.session-lifetime",
-        value: "DURATION",
-        default: "12h",
-        help: "How long a login lasts before the provider is asked again",
-        set: |s, text| {
+        )
+        .set(|s, text| tls::file(&mut s.login_keys.secret_file, text)),
+    key("login.session-lifetime", "DURATION", "12h")
+        .help("How long a login lasts before the provider is asked again")
+        .set(|s, text| {
             let found = long_duration(text)?;
             if !(LIFETIME_MIN..=LIFETIME_MAX).contains(&found) {
                 return Err(format!("expected a duration from 5s to 30d, not {text:?}"));
             }
             s.login_keys.session_lifetime = found;
             Ok(())
-        },
-    },
-    Key {
-        name: "login.scopes",
-        value: "NAME...",
-        default: "",
-        help: "Scopes to request in addition to openid, email and profile, such as groups",
-        set: |s, text| append(&mut s.login_keys.scopes, text, scopes),
-    },
-    Key {
-        name: "login.groups-claim",
-        value: "NAME",
-        default: "groups",
-        help: "Claim that lists the groups of a user",
-        set: |s, text| word(text).map(|found| s.login_keys.groups_claim = found),
-    },
-    Key {
-        name: "login.protocol",
-        value: "auto|oidc|github",
-        default: "auto",
-        help: "Protocol of the provider. auto selects github only for https://github.com, so set \
+        }),
+    key("login.scopes", "NAME...", "")
+        .help("Scopes to request in addition to openid, email and profile, such as groups")
+        .set(|s, text| append(&mut s.login_keys.scopes, text, scopes)),
+    key("login.groups-claim", "NAME", "groups")
+        .help("Claim that lists the groups of a user")
+        .set(|s, text| word(text).map(|found| s.login_keys.groups_claim = found)),
+    key("login.protocol", "auto|oidc|github", "auto")
+        .help(
+            "Protocol of the provider. auto selects github only for https://github.com, so set \
                github for GitHub Enterprise",
-        set: |s, text| {
+        )
+        .set(|s, text| {
             let known = [
                 ("auto", None),
                 ("oidc", Some(Protocol::Oidc)),
                 ("github", Some(Protocol::Github)),
             ];
             keyword(text, &known).map(|found| s.login_keys.protocol = found)
-        },
-    },
-    Key {
-        name: "login.tls.root-cas",
-        value: "FILE!",
-        default: "",
-        help: "PEM file with CAs to trust for the provider, in addition to the system's",
-        set: |s, text| tls::file(&mut s.login_keys.root_cas, text),
-    },
+        }),
+    key("login.tls.root-cas", "FILE!", "")
+        .help("PEM file with CAs to trust for the provider, in addition to the system's")
+        .set(|s, text| tls::file(&mut s.login_keys.root_cas, text)),
 ];
 
 impl Server {

@@ -2,20 +2,16 @@
 //! (`spec/access.md`).
 
 use super::Server;
-use crate::config::key::Key;
+use crate::config::key::{Key, key};
 use crate::config::value::{count, or_off};
 use pico_core::quotas::Quota;
 
 /// Defines the configuration key for a `Quota` variant, with its help text.
 macro_rules! quota {
     ($quota:ident, $help:literal) => {
-        Key {
-            name: Quota::$quota.key(),
-            value: "NUMBER|off",
-            default: "off",
-            help: $help,
-            set: |server, text| set(server, Quota::$quota, text),
-        }
+        key(Quota::$quota.key(), "NUMBER|off", "off")
+            .help($help)
+            .set(|server, text| set(server, Quota::$quota, text))
     };
 }
 
