@@ -14,12 +14,9 @@ pub(crate) mod revocation;
 pub use crate::protocols::bearer::{TOKEN_MAX, Token};
 pub use revocation::{Revocation, Revoked, RevokedName};
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
-use alloc::borrow::ToOwned as _;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The permissions and claims of a verified token.

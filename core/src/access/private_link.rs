@@ -1,7 +1,7 @@
 //! The secrets of a private link (`spec/private-links.md`).
 
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
-use alloc::string::String;
 use data_encoding::BASE32_DNSSEC;
 use subtle::ConstantTimeEq as _;
 

@@ -3,10 +3,10 @@
 //! A web page can make its own host name resolve to a loopback address. Its requests then reach
 //! the port, but still carry the page's name in `Host`.
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 use crate::routing::{host_name, host_of};
-use alloc::string::String;
 
 /// Returns whether a request is addressed to an IP address, to `localhost` or to one of `names`.
 /// A request without a host is allowed, because browsers always send one.

@@ -4,6 +4,7 @@ use super::message::Message;
 use super::status::Status;
 use crate::access::rebinding;
 use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, App, Input, Io};
@@ -11,10 +12,6 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::http1::server as http1;
 use crate::proxy::answer::{self, Reply};
 use crate::proxy::exposition::{About, Format, Written, negotiate_format};
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 use http::Method;
 

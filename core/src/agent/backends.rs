@@ -9,12 +9,12 @@ use super::names::NameId;
 use super::options::{BackendOptions, ForwardedHost};
 use super::settings::{self, HostHeader, Protocol};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::basics::prelude::*;
 use crate::interface::host::Wire;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::http2;
 use crate::routing::EndpointId;
-use alloc::string::String;
 use core::time::Duration;
 
 /// Identifies a backend within the agent. A key is never reused.

@@ -4,9 +4,9 @@ use super::io::{Io, Timer};
 use super::listeners::{ListenerKey, Listeners};
 use super::message::ListenerId;
 use super::tunnels::Tunnels;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The listeners that have been replaced, but that do not drain yet, by the ID of their successor.

@@ -4,11 +4,11 @@
 //! whose transport identifies the service and whose address is that of the client. The service sees
 //! that address as its peer, so a connection carries the calls of only one client address.
 
+use crate::basics::prelude::*;
 use crate::interface::host::Wire;
 use crate::protocols::head::{RequestHead, address};
 use crate::protocols::http1::rules;
 use crate::protocols::tcp;
-use alloc::string::String;
 use core::net::{Ipv4Addr, SocketAddr};
 
 /// A service in the agent's own process.

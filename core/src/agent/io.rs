@@ -11,6 +11,7 @@ use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
@@ -18,9 +19,6 @@ use crate::basics::wall::Wall;
 use crate::interface::event::Events;
 use crate::interface::host::{self, Action, Event, Fault, Interest, Wire};
 use crate::interface::note::Note;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 /// The agent's side of its interface to the driver. It has no protocol state.

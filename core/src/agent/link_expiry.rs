@@ -4,9 +4,9 @@
 
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::wall::Wall;
-use alloc::vec::Vec;
 use core::mem;
 use core::time::Duration;
 

@@ -9,6 +9,7 @@ use super::status::Status;
 use crate::access::endpoints::{Authentication, Rule, Users};
 use crate::access::private_link::PrivateLink;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::interface::host::Fault;
@@ -16,9 +17,6 @@ use crate::interface::note::Note;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::Defect;
 use crate::routing::EndpointId;
-use alloc::boxed::Box;
-use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
 use core::iter;
 
 /// Identifies a listener within the agent. Unlike a [`ListenerId`], a key is never reused.

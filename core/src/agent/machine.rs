@@ -35,6 +35,7 @@ use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_set::SortedSet;
@@ -42,9 +43,6 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, Event, Host, Input, Notice};
 use crate::interface::note::Note;
 use crate::protocols::rpc;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The state machine of an agent, or of one worker's share of an agent's listeners.

@@ -8,9 +8,8 @@ use super::status::Status;
 use crate::access::endpoints::Users;
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::protocols::head::valid_target;
-use alloc::boxed::Box;
-use alloc::string::String;
 
 /// A control message for an agent.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,11 +8,10 @@ use super::listeners::ListenerKey;
 use super::message::Message;
 use super::tunnels::Slot;
 use crate::basics::id::AskId;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Fault};
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 

@@ -11,13 +11,11 @@ use super::settings::{
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::prefix::PathPrefix;
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::interface::host::Wire;
 use crate::protocols::head::{valid_target, valid_value};
 use crate::protocols::rpc::Identity;
 use crate::routing::EndpointId;
-use alloc::format;
-use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The configuration of one agent.

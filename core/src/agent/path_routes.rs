@@ -7,10 +7,10 @@ use super::listeners::ListenerKey;
 use super::options::RouteOptions;
 use crate::access::endpoints::prefix::PathPrefix;
 use crate::access::endpoints::{normalize_path, path_of};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 use crate::routing::EndpointId;
-use alloc::vec::Vec;
 use core::cmp::Reverse;
 use core::mem;
 

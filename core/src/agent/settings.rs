@@ -1,8 +1,7 @@
 //! The addresses and protocols in an agent's configuration.
 
+use crate::basics::prelude::*;
 use crate::interface::host::Wire;
-use alloc::format;
-use alloc::string::{String, ToString as _};
 use core::net::Ipv6Addr;
 use thiserror::Error;
 

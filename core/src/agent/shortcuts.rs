@@ -10,6 +10,7 @@ use super::settings::TUNNELS_MAX;
 use super::tunnels::Tunnels;
 use super::uplinks::UplinkEvent;
 use crate::basics::id::{Boot, ConnId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::event::ShortcutKind;
@@ -18,7 +19,6 @@ use crate::interface::note::Why;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::shortcut::ShortcutField;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The shortcuts of an agent.

@@ -13,6 +13,7 @@ use crate::access::auth;
 use crate::basics::id::{Boot, ConnId, ConnMap};
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
@@ -28,11 +29,6 @@ use crate::protocols::tunnel::hold::Hold;
 use crate::protocols::tunnel::stage::{Dial, Stage};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::protocols::{rpc, tunnel};
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 /// The connections to the server. This type runs their protocols, but does not decide when to open

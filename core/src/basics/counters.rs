@@ -1,7 +1,7 @@
 //! Counters by error reason and by status code, for the metrics of nodes and agents.
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use alloc::boxed::Box;
 
 /// One counter for each [`Reason`].
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -1,7 +1,7 @@
 //! The trait that every state machine implements, and the event loop that drives it.
 
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use alloc::collections::VecDeque;
 
 /// A sans-IO state machine: it consumes timestamped inputs and produces actions.
 ///

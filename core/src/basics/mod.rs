@@ -10,6 +10,7 @@ pub mod limits;
 pub mod machine;
 pub mod outbox;
 pub(crate) mod port;
+pub(crate) mod prelude;
 pub mod reason;
 pub mod seed;
 pub(crate) mod shared_map;

@@ -1,6 +1,6 @@
 //! The write buffer of a state machine, and helpers that avoid retaining large read buffers.
 
-use alloc::collections::VecDeque;
+use crate::basics::prelude::*;
 use bytes::{Buf, BytesMut};
 use core::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,8 +1,7 @@
 //! A copy-on-write map for tables that the control plane changes and all workers read.
 
+use crate::basics::prelude::*;
 use crate::basics::seed::{fnv1a, splitmix64};
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// A map with string keys whose clones share their data. A change copies one small shard and the
 /// path to that shard, so its cost hardly depends on the size of the map.
@@ -135,7 +134,6 @@ const FAN_OUT: usize = 64;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::string::ToString as _;
 
     #[test]
     fn clone_keeps_its_contents_and_reveals_exactly_the_changes() {

@@ -1,8 +1,8 @@
 //! A map from stream IDs to per-stream state, for one tunnel.
 
 use crate::basics::id::StreamId;
+use crate::basics::prelude::*;
 use crate::basics::varint::narrow;
-use alloc::vec::Vec;
 
 /// A map stored as a vector sorted by stream ID.
 ///

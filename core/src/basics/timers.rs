@@ -1,9 +1,9 @@
 //! Timer collections that expose many keyed timers to the driver as a single deadline.
 
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use alloc::collections::BinaryHeap;
-use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 /// A small set of timers with at most one timer per key, which rules out stale timers.

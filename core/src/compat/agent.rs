@@ -6,14 +6,12 @@ use crate::agent::message::{self, Message};
 use crate::agent::options::{ListenerOptions, Options};
 use crate::agent::{HostHeader, Protocol, Proxy, Server, Service, SettingsError, machine};
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::interface::host::Wire;
 use crate::protocols::rpc::Identity;
 use crate::routing::EndpointId;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The state machine of an agent, or of one worker's share of an agent's listeners.

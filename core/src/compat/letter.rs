@@ -5,6 +5,7 @@ use crate::access::auth::{Grant, Revocation, Token};
 use crate::access::endpoints::EndpointRules;
 use crate::access::quotas::{Ruling, Usage};
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Address, Port};
 use crate::protocols::head::RequestHead;
@@ -13,9 +14,7 @@ use crate::routing::{Change, EndpointId, Peers, Place, RouteKey, Routes, Tried};
 use crate::server::message::{self, CallId, Message, ToNode, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
 use crate::server::status::{Inquiry, Part};
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
-use alloc::sync::Arc;
 use bytes::Bytes;
 
 /// A message between the state machines of one node.

@@ -3,12 +3,11 @@
 use crate::access::auth::index::{Change, Index, Update};
 use crate::basics::id::WorkerId;
 use crate::basics::machine::Machine as _;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Input};
 use crate::server::message::{Enforced, Message, ToNode, ToVerifier, ToWorker};
 use crate::server::node::Node;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 
 /// Converts a control plane's revocation updates to the released messages.
 #[derive(Debug)]

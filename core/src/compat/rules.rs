@@ -2,9 +2,8 @@
 
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::{Authentication, PathPattern, Rule, Rules, Users};
+use crate::basics::prelude::*;
 use crate::routing::{EndpointId, Hosts};
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use http::Method;
 use ipnet::IpNet;
 

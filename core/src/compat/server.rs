@@ -5,13 +5,13 @@ use super::revocations::WholeList;
 use super::status::{self, Collector};
 use super::translate::wrap_host;
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
 use crate::routing::Routes;
 use crate::server::assembly::Assembly;
 use crate::server::{Counts, Membership, Settings, Tally, worker};
-use alloc::sync::Arc;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
 #[derive(Debug)]

@@ -7,6 +7,7 @@
 use super::letter::Letter;
 use crate::basics::id::{AskId, WorkerId};
 use crate::basics::machine::Machine;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, Input};
@@ -19,9 +20,7 @@ use crate::server::node::Node;
 use crate::server::status::query::{StatusQuery, Tallies};
 use crate::server::status::{Inquiry, NodePart, Part, Report};
 use crate::server::worker::Worker;
-use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::sync::Arc;
 
 /// The queries for which a released worker is collecting parts.
 #[derive(Debug)]

@@ -9,11 +9,9 @@ pub use crate::routing::availability::AgentState;
 pub use crate::routing::outliers::EjectionCause;
 
 use crate::basics::fault::Fault;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
-use alloc::collections::VecDeque;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// What has happened to a resumable TCP connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -470,7 +468,6 @@ const UNPOLLED_MAX: usize = 16;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::string::ToString as _;
 
     #[test]
     fn events_accumulate_only_for_a_driver_that_polls() {

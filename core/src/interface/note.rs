@@ -5,11 +5,10 @@ pub use crate::basics::fault::{AuthSchemes, ProxyError, TlsError};
 
 use crate::basics::fault::Fault;
 use crate::basics::port::Port;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::http1::Defect;
 use crate::routing::Place;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 

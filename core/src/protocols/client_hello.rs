@@ -4,8 +4,7 @@
 //! library would also reject the versions and algorithms that it does not support, although the
 //! service that completes the handshake may support them.
 
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// The result of parsing the start of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]

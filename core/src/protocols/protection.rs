@@ -1,8 +1,8 @@
 //! What agents and nodes exchange about who can reach an endpoint (`spec/precedence.md`).
 
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use alloc::vec::Vec;
 
 /// How an agent protects its endpoint, which decides among agents with the same endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]

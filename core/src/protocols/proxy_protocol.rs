@@ -3,8 +3,7 @@
 //! A proxy that forwards a TCP connection sends one header before the client's first byte, to pass
 //! on the addresses of the original connection.
 
-use alloc::format;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use core::str::FromStr;
 

@@ -1,10 +1,9 @@
 //! Responses that a node or an agent generates itself.
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::proxy::exposition::Written;
-use alloc::format;
-use alloc::string::{String, ToString as _};
 use bytes::BytesMut;
 use core::fmt::Display;
 use http::StatusCode;

@@ -3,11 +3,11 @@
 use super::peers::PeerHealth;
 use super::routes::{Place, Upstream};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, fnv1a};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::VecDeque;
 use core::time::Duration;
 
 /// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.

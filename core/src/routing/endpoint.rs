@@ -2,9 +2,9 @@
 
 use super::hosts::Hosts;
 use super::public_url::PublicUrl;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, RequestHead, valid_authority};
-use alloc::sync::Arc;
 use core::borrow::Borrow;
 use core::net::Ipv4Addr;
 

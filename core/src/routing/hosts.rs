@@ -1,12 +1,10 @@
 //! Custom domains: host names that an operator maps to endpoints (`spec/access.md`).
 
 use super::endpoint::{EndpointId, without_port};
+use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
 use crate::basics::sorted_map::SortedMap;
 use alloc::borrow::Cow;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use thiserror::Error;
 
 /// A map from custom domains to endpoints.

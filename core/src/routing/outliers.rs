@@ -8,9 +8,9 @@
 
 use super::key::RouteKey;
 use super::routes::{Place, Upstream};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::VecDeque;
 use core::time::Duration;
 
 /// One worker's recent results from the targets that have failed.

@@ -1,8 +1,8 @@
 //! This node's view of the other nodes in the cluster.
 
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use alloc::collections::BTreeMap;
-use alloc::string::String;
 use core::net::SocketAddr;
 
 /// All nodes to which calls can be forwarded, keyed by instance ID. Nodes that are dead or have

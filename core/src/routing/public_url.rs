@@ -2,10 +2,8 @@
 
 use super::hosts::NAME_MAX;
 use super::{EndpointId, Hosts};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// A template for the public URLs of a node's endpoints, such as `https://*.example.com`. The
 /// endpoint ID replaces the `*`.

@@ -6,10 +6,9 @@ use super::endpoint::EndpointId;
 use super::key::RouteKey;
 use super::shortcuts::Shortcuts;
 use crate::basics::id::{Boot, ConnId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::basics::sorted_map::SortedMap;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::ops::Bound;
 
 /// The target of a call: a local tunnel or another node.

@@ -6,11 +6,10 @@ use super::key::RouteKey;
 use super::outliers::Rank;
 use super::routes::{Place, Routes, Upstream};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{narrow, wide};
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// The shortcuts of each endpoint, each with the node that it bypasses.
 pub(super) type Shortcuts = SortedMap<RouteKey, Vec<(Place, Boot)>>;

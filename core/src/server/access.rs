@@ -2,14 +2,11 @@
 
 use crate::access::auth::principal::Principal;
 use crate::access::auth::{Grant, RevokedName};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::Validity;
 use crate::routing::EndpointId;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use blake2::{Blake2s256, Digest as _};
 use core::time::Duration;
 use data_encoding::HEXLOWER;

@@ -24,14 +24,12 @@ use super::check::{Check, Decision};
 use super::connection::{Action, Connection, Inactivity, Role, Step};
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::wall::Wall;
 use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server as http1;
 use crate::proxy::answer::{self, Reply};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 
 /// An HTTP/1 connection to the admin port.
 #[derive(Debug)]

@@ -9,14 +9,13 @@ use super::snapshot::Snapshot;
 use super::worker::Worker;
 use crate::access::auth::Revocation;
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::cluster::history;
 use crate::cluster::management::Registry;
 use crate::cluster::records::Record;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// Everything that determines what a node does. The shell and the simulator both assemble their
 /// nodes from it.

@@ -1,9 +1,8 @@
 //! A node's certificates, as the status API and the metrics report them.
 
+use crate::basics::prelude::*;
 use crate::cluster::acme::RenewalState;
 use alloc::collections::BTreeSet;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// The state of a node's ACME client.

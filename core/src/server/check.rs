@@ -9,6 +9,7 @@ use super::status::Page;
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::quotas::{Claim, Owner, Quota};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
@@ -17,9 +18,6 @@ use crate::routing::{EndpointId, RouteKey};
 use crate::server::login::flow::{Binding, Outcome, Start};
 use crate::server::login::session::Session;
 use crate::server::login::site::Site;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::IpAddr;
 
 /// A question that a connection cannot answer by itself.

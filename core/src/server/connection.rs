@@ -8,6 +8,7 @@ use super::shortcuts;
 use crate::access::auth::{Revocation, RevokedName, Token};
 use crate::basics::id::Boot;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
@@ -19,9 +20,6 @@ use crate::proxy::answer::Reply;
 use crate::proxy::call::{Call, Outcome, Placement, Remainder};
 use crate::proxy::traffic::Sample;
 use crate::routing::{AgentState, EndpointId, Place, RouteKey};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use bytes::Bytes;
 use core::time::Duration;
 

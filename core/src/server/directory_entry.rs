@@ -4,12 +4,12 @@
 //! a reserved name, which nodes that do not know it only relay.
 
 use crate::access::auth::Revocation;
+use crate::basics::prelude::*;
 use crate::basics::varint;
 use crate::cluster::gossip::{self, directory::Op};
 use crate::cluster::records::Summary;
 use crate::protocols::protection::Protection;
 use crate::routing::{Protocol, RouteKey, ShortKey};
-use alloc::format;
 
 /// A change to one entry of a node's directory. `None` and `false` remove the entry.
 #[derive(Clone, PartialEq, Eq, Debug)]

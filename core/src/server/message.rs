@@ -13,6 +13,7 @@ use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::access::login::Identity;
 use crate::access::quotas::{Ruling, Usage};
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::Ring;
@@ -29,11 +30,7 @@ use crate::routing::{
     AgentState, Ejection, EndpointId, Peers, Place, RouteChange, RouteKey, Routes, Tried,
 };
 use crate::server::login;
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::Bytes;
 use core::fmt;
 

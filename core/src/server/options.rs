@@ -2,14 +2,12 @@
 
 use super::settings::Settings;
 use crate::access::quotas::{Claim, Owner, Quota};
+use crate::basics::prelude::*;
 use crate::cluster::management::token::InviteWriter;
 use crate::interface::host::Port;
 use crate::protocols::head::Fields;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{EndpointId, HEADER};
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 use ipnet::IpNet;

@@ -2,11 +2,10 @@
 
 use super::certificates::Row;
 use crate::access::endpoints::Rules;
+use crate::basics::prelude::*;
 use crate::cluster::challenges::HttpChallenges;
 use crate::cluster::management::{Registry, owner};
 use crate::proxy::error_page::ErrorPage;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// The configuration that can change while a node runs.
 ///

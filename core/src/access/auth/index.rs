@@ -2,8 +2,8 @@
 //! that keep it current.
 
 use super::{Revocation, Revoked, RevokedName};
+use crate::basics::prelude::*;
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
 /// A set of revocations in which every operation takes logarithmic time.
 #[derive(Clone, Debug, Default)]

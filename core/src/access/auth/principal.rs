@@ -1,8 +1,8 @@
 //! The holder of a verified token (`spec/scopes.md`).
 
 use super::Grant;
+use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use alloc::string::String;
 
 /// What a verified token proves: the role of its holder, and its claims.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,12 +4,9 @@
 //! [`entry`](Revocation::entry) in a gossip directory.
 
 use super::Grant;
+use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::routing::EndpointId;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::fmt::Write as _;
 use core::ops::RangeInclusive;
 

@@ -3,7 +3,7 @@
 //! A hash that is mistaken for a plain password would let in anyone who has seen the file, so
 //! unsupported formats are recognized too.
 
-use alloc::sync::Arc;
+use crate::basics::prelude::*;
 use core::fmt;
 
 /// A well-formed password hash in a supported format. Its `Debug` output omits the text.

@@ -1,9 +1,9 @@
 //! Indexes that find the rules for a name without visiting every rule.
 
 use crate::access::auth::EndpointPattern;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
-use alloc::string::String;
 
 /// A map that finds the keys with which a text begins or ends. A search takes one lookup for each
 /// distinct key length.

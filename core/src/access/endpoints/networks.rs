@@ -1,7 +1,6 @@
 //! A large set of IP networks.
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::net::IpAddr;
 use ipnet::IpNet;
 

@@ -5,14 +5,12 @@
 
 use super::hashes::PasswordHash;
 use crate::access::auth::EndpointPattern;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use blake2::{Blake2s256, Digest as _};
 use core::time::Duration;
 use core::{fmt, mem};
@@ -263,7 +261,6 @@ const REJECTED_MAX: usize = 1_024;
 mod tests {
     use super::*;
     use crate::access::endpoints::hashes::Scheme;
-    use alloc::string::ToString as _;
 
     fn login(rule: usize, password: usize) -> PasswordCheck {
         let rule = EndpointPattern::parse(&rule.to_string()).unwrap();

@@ -1,6 +1,6 @@
 //! Removes the characters that documents, chats and shells add to a value (`spec/access.md`).
 
-use alloc::string::String;
+use crate::basics::prelude::*;
 
 /// Removes invisible characters, and the whitespace and quotes around a value.
 pub fn clean(text: &str) -> String {

@@ -1,9 +1,8 @@
 //! Path matching for access rules. Paths are normalized so that no alternative encoding can bypass
 //! a rule (`spec/access.md`).
 
+use crate::basics::prelude::*;
 use crate::protocols::head::RequestHead;
-use alloc::string::String;
-use alloc::vec::Vec;
 use http::Method;
 
 /// A pattern that matches an exact path or, if it ends with `*`, a path prefix.

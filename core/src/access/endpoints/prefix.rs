@@ -1,8 +1,7 @@
 //! Path prefixes of whole segments, which select the routes of a listener (`spec/agent.md`).
 
 use super::paths::normalize;
-use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::fmt;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 

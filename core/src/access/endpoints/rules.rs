@@ -4,13 +4,10 @@ use super::Rule;
 use super::index::PatternIndex;
 use super::networks::NetworkSet;
 use crate::access::login::AllowList;
+use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
 use crate::protocols::protection::Restriction;
 use crate::routing::{EndpointId, Hosts, PublicUrl, endpoint_by_name};
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use ipnet::IpNet;
 
 /// The rules of the endpoints file, followed by those of the management API. Clones share their

@@ -3,14 +3,11 @@
 use super::hashes::{InvalidUser, Password, PasswordHash};
 use super::passwords::{Digest, PasswordCheck};
 use crate::access::auth::EndpointPattern;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::protocols::bearer::credentials;
 use crate::protocols::head::Fields;
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::fmt;
 use data_encoding::BASE64;
 

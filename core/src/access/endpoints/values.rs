@@ -3,9 +3,7 @@
 use super::PathPattern;
 use super::pasted::{QUOTES, clean};
 use crate::access::login::AllowList;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::net::IpAddr;
 use http::Method;
 use ipnet::{IpNet, Ipv4Net};

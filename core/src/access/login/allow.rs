@@ -1,9 +1,8 @@
 //! The accounts that may use an endpoint after login (`spec/access.md`).
 
 use super::Identity;
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
-use alloc::format;
-use alloc::string::String;
 
 /// A list of email addresses, email domains, groups and subjects. An empty list admits nobody.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

@@ -1,8 +1,7 @@
 //! The cookies of a login, which services can neither read nor set.
 
+use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, elements};
-use alloc::format;
-use alloc::vec::Vec;
 
 /// A cookie that a node sets on an endpoint's host.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,7 +1,6 @@
 //! The account with which a user has logged in.
 
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// What the provider has confirmed about a user.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

@@ -1,6 +1,6 @@
 //! Lists of parameters in the form `a=1&b=2`.
 
-use alloc::string::String;
+use crate::basics::prelude::*;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode, utf8_percent_encode};
 
 /// Encodes parameters whose names need no escaping.

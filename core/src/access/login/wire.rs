@@ -1,10 +1,9 @@
 //! The headers that carry a login from a node to an agent, and on to a service.
 
 use super::{Identity, query};
+use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules::{self, IDENTITY};
-use alloc::string::String;
-use alloc::vec::Vec;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Announces in the response to a tunnel's handshake that the node supports login.

@@ -2,8 +2,8 @@
 
 use super::{Claim, Exceeded, Owner, Quota, Quotas};
 use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
-use alloc::vec::Vec;
 
 /// Tracks which quota units (claims) each connection of a node holds. Memory use is proportional to
 /// the number of connections.

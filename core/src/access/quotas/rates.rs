@@ -9,9 +9,9 @@
 //! workers when the total exceeds the limit.
 
 use super::Claim;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// A bounded set of token buckets: one per rate limit for each recently active address, token or

@@ -8,14 +8,13 @@ use crate::access::endpoints::{
     look_up,
 };
 use crate::access::login::{AllowList, Identity, cookie, wire};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::wall::Wall;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, address, text};
 use crate::protocols::http1::rules;
 use crate::proxy::answer;
 use crate::proxy::answer::Reply;
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::net::IpAddr;
 use http::Method;

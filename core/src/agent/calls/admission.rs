@@ -13,6 +13,7 @@ use crate::agent::listeners::ListenerKey;
 use crate::agent::message::Message;
 use crate::agent::services::Route;
 use crate::basics::id::{ConnId, StreamId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{narrow, wide};
 use crate::interface::host::Action;
@@ -23,8 +24,6 @@ use crate::protocols::rpc::{self, Word};
 use crate::protocols::tcp;
 use crate::proxy::answer::Reply;
 use crate::proxy::call::{self, Record, Response};
-use alloc::boxed::Box;
-use alloc::string::ToString as _;
 use http::Method;
 
 impl Callers<'_> {

@@ -5,13 +5,13 @@ use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{ListenerKey, Listeners};
 use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::note::Note;
 use crate::protocols::resume::handshake::{Secret, Ticket};
 use crate::protocols::rpc::{self, Reset, Word};
 use crate::protocols::tunnel;
 use crate::proxy::call::{Record, Response};
-use alloc::boxed::Box;
 
 /// The interface through which service connections answer calls. It hides the tunnels.
 ///

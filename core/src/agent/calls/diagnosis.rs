@@ -7,12 +7,11 @@ use crate::agent::backends::Backend;
 use crate::agent::io::Io;
 use crate::agent::options::ForwardedHost;
 use crate::basics::fault::{Fault, TlsError};
+use crate::basics::prelude::*;
 use crate::interface::event::{Event, Mismatch};
 use crate::interface::host::Wire;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::{Cause, Defect};
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 use memchr::memmem;
 
 /// Examines the outcome of one call for signs of a [`Mismatch`].

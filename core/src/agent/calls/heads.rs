@@ -3,10 +3,10 @@
 use super::host_rewrite::HostRewrite;
 use crate::agent::backends::Backend;
 use crate::agent::options::ForwardedHost;
+use crate::basics::prelude::*;
 use crate::interface::host::Wire;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules;
-use alloc::boxed::Box;
 
 /// Prepares request headers for the service: strips hop-by-hop and Pico's internal headers, and
 /// sets `Host` as the backend is configured. If `Host` is rewritten, returns the mapping that

@@ -1,11 +1,9 @@
 //! Rewrites host names in request and response headers when the service receives a different `Host`
 //! than the client sent.
 
+use crate::basics::prelude::*;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::rules::is;
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// The mapping between the origin that the client requested and the service's own origin.
 #[derive(Debug)]

@@ -2,15 +2,13 @@
 
 use super::access::Denial;
 use crate::access::private_link::PrivateLink;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::wall::Wall;
 use crate::protocols::head::{Fields, RequestHead, text};
 use crate::protocols::http1::rules;
 use crate::proxy::answer;
 use crate::proxy::error_page::{ErrorPage, is_navigation};
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::vec::Vec;
 use http::Method;
 
 /// What a request has presented, in place of the secrets themselves.

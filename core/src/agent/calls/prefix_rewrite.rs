@@ -2,9 +2,9 @@
 
 use super::host_rewrite::{bare, split_url};
 use crate::access::endpoints::prefix::PathPrefix;
+use crate::basics::prelude::*;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::rules::is;
-use alloc::vec::Vec;
 
 /// The mapping between the paths that the client uses and those of the service.
 #[derive(Debug)]

@@ -8,13 +8,12 @@ use crate::agent::listeners::ListenerKey;
 use crate::agent::message::Message;
 use crate::agent::services::{Route, Services};
 use crate::basics::id::StreamId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::call::Response;
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 

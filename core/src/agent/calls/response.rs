@@ -8,6 +8,7 @@ use crate::access::login::cookie;
 use crate::agent::capture::Direction;
 use crate::agent::io::Timer;
 use crate::agent::uplinks::Uplinks;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::wide;
 use crate::protocols::head::{Fields, ResponseHead};
@@ -15,8 +16,6 @@ use crate::protocols::http1::{Cause, Defect, rules};
 use crate::protocols::rpc::{self, Word};
 use crate::protocols::tunnel;
 use crate::proxy::call::{self, Response};
-use alloc::boxed::Box;
-use alloc::string::ToString as _;
 use bytes::BytesMut;
 use http::StatusCode;
 

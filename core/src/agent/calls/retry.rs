@@ -4,12 +4,11 @@ use super::CallId;
 use super::Callers;
 use crate::agent::backends::BackendKey;
 use crate::agent::io::Timer;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::call::Response;
-use alloc::string::ToString as _;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 impl Callers<'_> {

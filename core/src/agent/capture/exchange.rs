@@ -1,11 +1,10 @@
 //! The captured parts of a request and its response.
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, Line, RequestHead, ResponseHead};
 use crate::routing::EndpointId;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::IpAddr;
 
 /// The start of a captured call.

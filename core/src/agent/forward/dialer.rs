@@ -4,6 +4,7 @@ use super::Failure;
 use super::io::{Io, SessionId};
 use crate::agent::authority;
 use crate::basics::id::{AskId, ConnId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::race::{ATTEMPT_DELAY, Race};
@@ -14,10 +15,6 @@ use crate::protocols::resume::handshake::{Grant, PATH_SUFFIX, Request, Ticket};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal};
 use crate::protocols::ws;
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

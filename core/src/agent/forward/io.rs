@@ -4,12 +4,11 @@ use super::{Message, Options, Report};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::limits::Limits;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{self, Action, Interest};
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 use core::net::SocketAddr;
 
 /// Identifies a forwarded connection.

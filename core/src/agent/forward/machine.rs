@@ -8,14 +8,12 @@ use crate::basics::id::{AskId, ConnId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use crate::interface::host::{Action, Event, Fault, Host, Input, Notice, Port};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 /// Forwards the connections that are accepted on [`Port::Proxy`] to one TCP endpoint.

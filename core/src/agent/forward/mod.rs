@@ -11,13 +11,12 @@ pub use machine::Forwarder;
 
 use crate::agent::message::Token;
 use crate::agent::{Proxy, Server};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Fault, Wire};
 use crate::protocols::resume::Budget;
 use crate::protocols::tunnel::Refusal;
 use crate::routing::EndpointId;
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

@@ -6,12 +6,11 @@ use super::resumable::Resumable;
 use super::{Failure, Outcome, Report};
 use crate::basics::id::ConnId;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::{Event, Fault};
 use crate::protocols::tcp::{Action, Stream};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 

@@ -2,9 +2,9 @@
 
 use crate::agent::options::ProxyProtocol;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::interface::host::Event;
 use crate::protocols::proxy_protocol::{encode_local, encode_v1};
-use alloc::vec::Vec;
 use bytes::Buf as _;
 use core::net::SocketAddr;
 

@@ -1,7 +1,7 @@
 //! The configuration of a health check.
 
+use crate::basics::prelude::*;
 use crate::protocols::head::valid_target;
-use alloc::string::String;
 use core::time::Duration;
 
 /// How an agent checks the health of a listener's service.

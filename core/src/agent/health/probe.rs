@@ -6,14 +6,13 @@ use crate::agent::listeners::ListenerKey;
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::HealthFailure;
 use crate::interface::host::Event;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::client as http1;
 use crate::protocols::http2::client as http2;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use http::StatusCode;
 
 /// A connection to a service that carries at most one request. It is never pooled, so each check

@@ -8,8 +8,8 @@ use crate::agent::io::Timer;
 use crate::agent::listeners::ListenerKey;
 use crate::agent::message::ListenerId;
 use crate::agent::options::{ListenerOptions, RouteOptions};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use alloc::vec::Vec;
 
 impl Agent {
     pub(super) fn add_listener(&mut self, id: ListenerId, mut options: ListenerOptions) {

@@ -10,6 +10,7 @@ use crate::agent::names::NameId;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -18,9 +19,6 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::{client, rules};
 use crate::protocols::rpc::Word;
 use crate::proxy::call::Response;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

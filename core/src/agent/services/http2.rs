@@ -16,6 +16,7 @@ use crate::agent::io::{Connection, Io, next_deadline};
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -24,10 +25,6 @@ use crate::protocols::http1::{Cause, Defect};
 use crate::protocols::http2::StreamId;
 use crate::protocols::http2::client::{self, Input, Machine};
 use crate::protocols::rpc::Word;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

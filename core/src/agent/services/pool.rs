@@ -11,9 +11,9 @@ use crate::agent::backends::BackendKey;
 use crate::agent::calls::Request;
 use crate::basics::id::ConnId;
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, elements};
-use alloc::collections::VecDeque;
 use core::net::SocketAddr;
 use core::time::Duration;
 

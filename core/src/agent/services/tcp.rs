@@ -8,6 +8,7 @@ use crate::agent::listeners::ListenerKey;
 use crate::agent::options::ProxyProtocol;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -17,9 +18,6 @@ use crate::protocols::resume::handshake::{Digest, Grant, Request, Ticket};
 use crate::protocols::resume::{self, Budget};
 use crate::protocols::rpc::Word;
 use crate::protocols::tcp::{self, Stream};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 

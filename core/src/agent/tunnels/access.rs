@@ -5,12 +5,10 @@ use crate::access::private_link::PrivateLink;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::basics::id::{Boot, ConnId};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::ListenerAccess;
 use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// What the agent knows about who can reach one listener.

@@ -6,13 +6,11 @@ use super::{Slot, Tunnels};
 use crate::agent::io::{Io, Timer};
 use crate::agent::names::{Resolved, Waiter};
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::interface::host::Fault;
 use crate::interface::note::{Note, Why};
-use alloc::format;
-use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

@@ -10,9 +10,9 @@
 //! occasional attempt, however many endpoints it has.
 
 use super::Slot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::collections::VecDeque;
 use core::net::SocketAddr;
 use core::time::Duration;
 

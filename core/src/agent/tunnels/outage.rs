@@ -1,9 +1,9 @@
 //! What a listener sees while it is offline, which it reports with its next tunnel.
 
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Outage};
 use crate::interface::note::Why;
-use alloc::boxed::Box;
 
 /// The start and the errors of a listener's outage, or nothing while the listener is online.
 #[derive(Default, Debug)]

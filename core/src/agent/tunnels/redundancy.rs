@@ -16,11 +16,10 @@ use crate::agent::listeners::{Listener, ListenerKey};
 use crate::agent::options::TcpOptions;
 use crate::agent::uplinks::Uplinks;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::note::Note;
 use crate::routing::EndpointId;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The registrations of one listener.

@@ -2,9 +2,8 @@
 
 use crate::agent::io::Io;
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

@@ -10,11 +10,11 @@ use crate::agent::liveness::Change;
 use crate::agent::names::Waiter;
 use crate::agent::uplinks::Uplink;
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::event::Event;
 use crate::interface::host::Fault;
 use crate::interface::note::{Note, Why};
-use alloc::string::String;
 use core::time::Duration;
 use http::StatusCode;
 

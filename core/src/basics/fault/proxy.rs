@@ -1,9 +1,7 @@
 //! Errors from an HTTP proxy through which an agent connects to its server.
 
 use super::TlsError;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use thiserror::Error;
 
 /// Why a proxy did not establish a connection to the server.

@@ -6,7 +6,7 @@ use super::failure::Failure;
 use super::local::Local;
 use super::message::Event;
 use super::store::{Account, Change, Key};
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// How many accounts may be created in [`PERIOD`]. Let's Encrypt allows 10 per address.
 const ACCOUNTS_MAX: usize = 3;

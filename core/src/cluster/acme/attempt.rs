@@ -8,7 +8,7 @@ use super::message::RenewalState;
 use super::options::Wanted;
 use super::schedule::{PAUSE_MAX, RETRY_AFTER_MAX, SUSPENSION_MAX};
 use super::store::{Attempts, Budget, Change, RenewalRequest};
-use alloc::format;
+use crate::basics::prelude::*;
 
 /// The first suspension of an order, in seconds. Each further one is twice as long.
 const SUSPENSION_MIN: u64 = 5;

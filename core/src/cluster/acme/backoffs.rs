@@ -2,9 +2,9 @@
 //! backoff, so they can take over.
 
 use crate::basics::backoff::Backoff;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::string::String;
 use core::time::Duration;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(15));

@@ -1,8 +1,7 @@
 //! The cryptography that the host supplies, because core has no randomness and no X.509 parser.
 
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// Keys, signatures and certificates. Keys are ECDSA P-256 keys in PKCS #8 DER. Errors are messages
 /// for the operator.

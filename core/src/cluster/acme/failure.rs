@@ -2,8 +2,7 @@
 
 use super::http::Response;
 use super::objects::Problem;
-use alloc::format;
-use alloc::string::String;
+use crate::basics::prelude::*;
 
 /// The longest error text, in bytes. Errors are replicated, and the CA chooses their length.
 const TEXT_MAX: usize = 1_000;

@@ -1,8 +1,7 @@
 //! HTTP messages between the manager and the CA.
 
 use super::dates;
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use bytes::Bytes;
 
 /// A request to the CA.

@@ -11,10 +11,8 @@ use super::order::Order;
 use super::schedule::{CHECK_INTERVAL_MAX, SKEW_MAX};
 use super::session::{Context, Session};
 use super::store::{Account, Key, OpenOrder};
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::string::String;
 use core::time::Duration;
 
 /// The time between checks of the renewal information, unless the CA asks for another.

@@ -2,8 +2,7 @@
 
 use super::crypto::Crypto;
 use super::options::ExternalAccount;
-use alloc::format;
-use alloc::string::{String, ToString as _};
+use crate::basics::prelude::*;
 use data_encoding::BASE64URL_NOPAD;
 use serde_json::{Value, json};
 

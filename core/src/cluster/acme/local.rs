@@ -7,13 +7,11 @@ use super::peers::Peers;
 use super::schedule::Schedule;
 use super::session::Context;
 use super::store::{Change, Claim, Store};
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::wall::Wall;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::string::String;
 use bytes::Bytes;
 use core::time::Duration;
 

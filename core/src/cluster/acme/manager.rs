@@ -9,13 +9,11 @@ use super::parked::Parked;
 use super::store::{Certificate, Change, RenewalRequest};
 use super::task::{Outcome, Task};
 use crate::basics::machine::Machine;
+use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 

@@ -2,9 +2,8 @@
 
 use super::http::{Request, Response};
 use super::options::{Method, Wanted};
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
-use alloc::string::String;
-use alloc::vec::Vec;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 

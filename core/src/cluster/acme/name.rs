@@ -1,7 +1,6 @@
 //! Names for which an ACME CA can issue certificates.
 
-use alloc::format;
-use alloc::string::String;
+use crate::basics::prelude::*;
 use core::net::IpAddr;
 
 /// Parses a DNS name or a wildcard. Returns it in lowercase and without a trailing dot.

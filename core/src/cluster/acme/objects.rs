@@ -3,9 +3,7 @@
 use super::dates;
 use super::failure::Failure;
 use super::http::Response;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::fmt;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;

@@ -11,8 +11,7 @@ use super::options::{Method, Wanted};
 use super::session::{Context, Progress, Session};
 use super::store::{Account, Key, OpenOrder};
 use crate::basics::backoff::Backoff;
-use alloc::format;
-use alloc::string::String;
+use crate::basics::prelude::*;
 use core::time::Duration;
 use serde_json::{Map, Value, json};
 

@@ -5,8 +5,8 @@ use super::local::Local;
 use super::options::{Method, Wanted};
 use super::store::Claim;
 use super::task::{Outcome, Task};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use alloc::string::String;
 
 pub(super) struct Parked {
     task: Task,

@@ -3,10 +3,9 @@
 
 use super::message::Challenge;
 use super::store::{Claim, Store};
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// How long a claim is valid, which also limits the duration of an order.

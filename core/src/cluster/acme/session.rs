@@ -7,8 +7,7 @@ use super::jws;
 use super::objects::{self, Directory, Problem, State, Url};
 use super::options::Options;
 use super::store::Account;
-use alloc::string::{String, ToString as _};
-use alloc::{format, vec};
+use crate::basics::prelude::*;
 use serde_json::{Map, Value, json};
 
 /// The number of times that one request is repeated with a new nonce.

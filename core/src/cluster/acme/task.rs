@@ -13,9 +13,8 @@ use super::options::{Method, Wanted};
 use super::peers::CLAIM_LIFETIME;
 use super::schedule::CHECK_INTERVAL_MAX;
 use super::store::{Certificate, Change, Claim, Issued, Key, Renewal};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use alloc::format;
-use alloc::string::String;
 use core::time::Duration;
 
 /// How long to wait for nodes that do not acknowledge, such as those without ACME settings.

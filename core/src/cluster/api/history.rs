@@ -4,8 +4,7 @@
 //! node can have more reasons.
 
 use super::Text;
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 

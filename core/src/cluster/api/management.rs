@@ -1,9 +1,7 @@
 //! The objects of the management API (`spec/management.md`).
 
+use crate::basics::prelude::*;
 use crate::cluster::management::{Scope, TenantLimits};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

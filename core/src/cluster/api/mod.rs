@@ -9,9 +9,8 @@ pub mod management;
 pub mod problems;
 pub mod traffic;
 
+use crate::basics::prelude::*;
 use alloc::borrow::Cow;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 /// Text that is a constant in the node.

@@ -1,8 +1,7 @@
 //! The response to `/status/problems`.
 
 use super::Text;
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use serde::{Deserialize, Serialize};
 
 /// The problems of the cluster, errors first.

@@ -1,9 +1,8 @@
 //! The responses of the traffic queries.
 
 use super::Text;
+use crate::basics::prelude::*;
 use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 

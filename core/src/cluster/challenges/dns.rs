@@ -1,10 +1,9 @@
 //! The `_acme-challenge` zones, and the responses to DNS queries for them (RFC 1035 and, for EDNS,
 //! RFC 6891).
 
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// The zones for which a node is authoritative, with their pending challenges. All names are in
 /// lowercase wire format.

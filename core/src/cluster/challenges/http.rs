@@ -1,11 +1,10 @@
 //! HTTP-01 challenges (RFC 8555, section 8.3).
 
 use crate::access::endpoints::unescaped;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::protocols::head::RequestHead;
-use alloc::string::String;
-use alloc::vec::Vec;
 use http::Method;
 
 /// The names for which the node obtains certificates, and their pending HTTP challenges.

@@ -2,10 +2,9 @@
 
 use super::dns::{Response, Zones, length};
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, App, Event, Input, Io, Raw};
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 

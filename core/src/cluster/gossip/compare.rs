@@ -7,8 +7,8 @@ use super::member::State;
 use super::spread::HEADS_PER_MESSAGE;
 use super::wire::{Head, Message, Scope, Standing};
 use crate::basics::id::{AskId, Boot};
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
-use alloc::vec::Vec;
 
 impl Machine {
     /// Starts an anti-entropy comparison with a random live node and schedules the next comparison.

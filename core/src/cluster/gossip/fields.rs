@@ -4,11 +4,9 @@ use super::directory::Op;
 use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, NodeId, State};
 use super::wire::{COUNTER_MAX, Malformed};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::routing::EndpointId;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::{BufMut, BytesMut};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 

@@ -9,8 +9,7 @@ use super::members::random_index;
 use super::probe::PingPurpose;
 use super::wire::Message;
 use crate::basics::id::Boot;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::net::SocketAddr;
 use core::time::Duration;
 

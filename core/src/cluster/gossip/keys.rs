@@ -1,7 +1,6 @@
 //! The cluster's shared encryption keys.
 
-use alloc::sync::Arc;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::fmt;
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 

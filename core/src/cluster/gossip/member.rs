@@ -2,8 +2,7 @@
 
 use super::Malformed;
 use crate::basics::id::Boot;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::net::SocketAddr;
 
 /// A node's name, chosen by the operator: 1 to 64 unreserved characters (RFC 3986, section 2.3).

@@ -4,13 +4,11 @@ use super::member::{Member, NodeId, State};
 use super::suspicion::Suspicion;
 use super::table::Table;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The membership table, which holds every known member except this node.

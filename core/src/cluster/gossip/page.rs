@@ -7,8 +7,8 @@
 use super::directory::Op;
 use super::fields;
 use super::wire::Malformed;
+use crate::basics::prelude::*;
 use crate::basics::varint::Cursor;
-use alloc::vec::Vec;
 use bytes::{BufMut as _, BytesMut};
 
 /// Encodes `entries`, which must be sorted by endpoint name, and appends them to `out`.

@@ -6,11 +6,10 @@ use super::members::{Known, random_index};
 use super::settings::Pace;
 use super::wire::Message;
 use crate::basics::id::{AskId, Boot};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

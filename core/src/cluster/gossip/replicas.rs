@@ -9,11 +9,11 @@ use super::table::Table;
 use super::view::Lag;
 use super::wire::Message;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// This node's replicas of the endpoint logs of all live peers.

@@ -3,10 +3,10 @@
 use super::member::State;
 use super::wire::Message;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 

@@ -3,8 +3,7 @@
 use super::keys::Ring;
 use super::member::NodeId;
 use crate::basics::id::Boot;
-use alloc::string::String;
-use alloc::sync::Arc;
+use crate::basics::prelude::*;
 use core::net::SocketAddr;
 use core::time::Duration;
 

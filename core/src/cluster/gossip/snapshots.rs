@@ -7,8 +7,8 @@ use super::dispatch::PacketBuilder;
 use super::machine::Machine;
 use super::wire::Message;
 use crate::basics::id::{AskId, Boot};
+use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use alloc::vec::Vec;
 
 /// A snapshot fetch in progress.
 #[derive(Debug)]

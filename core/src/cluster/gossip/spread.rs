@@ -5,9 +5,9 @@ use super::dispatch::PacketBuilder;
 use super::machine::{Key, Machine};
 use super::wire::{Head, Message, Scope};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::vec::Vec;
 
 /// The dissemination state of log updates. Membership updates are queued in `Rumours`.
 #[derive(Default, Debug)]

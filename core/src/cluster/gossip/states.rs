@@ -7,7 +7,7 @@ use super::members::random_index;
 use super::suspicion::{CONFIRMATIONS, Suspicion};
 use super::wire::{COUNTER_MAX, Message, Standing};
 use crate::basics::id::Boot;
-use alloc::boxed::Box;
+use crate::basics::prelude::*;
 use core::time::Duration;
 
 impl Machine {

@@ -3,8 +3,8 @@
 
 use super::scale::log10_milli;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The suspicion timer of one suspected member.

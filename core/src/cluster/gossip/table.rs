@@ -2,7 +2,7 @@
 //! its sender or recipient.
 
 use crate::basics::id::Boot;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// A map from instance ID to `V`, sorted by instance ID.
 ///

@@ -7,10 +7,10 @@ use super::fields::{
 use super::member::{Member, State};
 use super::page;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::basics::wall::Wall;
 use crate::routing::EndpointId;
-use alloc::vec::Vec;
 use bytes::{BufMut as _, BytesMut};
 use core::net::SocketAddr;
 

@@ -2,10 +2,10 @@
 //! endpoints by max-min fairness. An owner that stays within its share loses nothing.
 
 use super::Millis;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::routing::EndpointId;
 use alloc::collections::BinaryHeap;
-use alloc::vec::Vec;
 
 /// The space that the history of one endpoint takes.
 pub(super) struct Usage<'a> {

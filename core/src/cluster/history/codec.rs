@@ -6,11 +6,9 @@ use super::log::Log;
 use super::notice::{Notice, Progress};
 use super::{Cause, MILLIS_MAX, Millis};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{self, Cursor};
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::IpAddr;
 
 /// Builds the value of a record.

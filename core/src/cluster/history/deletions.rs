@@ -2,9 +2,9 @@
 
 use super::strangers::Series;
 use super::{Agent, Millis};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::routing::EndpointId;
-use alloc::string::String;
 
 /// The latest deletion of a tenant with a certain name.
 #[derive(Clone, Copy, Debug)]

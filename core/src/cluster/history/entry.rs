@@ -2,12 +2,9 @@
 
 use super::{Cause, Millis};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::protocols::rpc::Identity;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::IpAddr;
 
 /// An agent process, as a node sees it. All texts are untrusted.

@@ -1,9 +1,8 @@
 //! What an agent adds to its opening handshake for the history (`spec/rpc.md`).
 
 use super::{Cause, millis};
+use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use alloc::format;
-use alloc::vec::Vec;
 use core::fmt::Write as _;
 use core::time::Duration;
 

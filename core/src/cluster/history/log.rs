@@ -5,9 +5,8 @@ use super::nodes::Nodes;
 use super::notice::Notice;
 use super::{Cause, Millis, Outage, millis};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// The decoded value of an endpoint's record.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]

@@ -9,6 +9,7 @@ use super::webhook::{Context, Delivery, Outcome, Webhook, WebhookOptions};
 use super::{Cause, Deletion, Millis, Observation, TunnelChange, Validity, millis};
 use crate::basics::id::Boot;
 use crate::basics::machine::{Machine, next_action};
+use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -19,11 +20,6 @@ use crate::basics::wall::Wall;
 use crate::cluster::records::{Kind, Record};
 use crate::interface::event::Event;
 use crate::routing::{AgentState, EndpointId, Place};
-use alloc::collections::VecDeque;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The settings of the history.

@@ -4,9 +4,8 @@ use super::codec::{Reader, Writer, optional_cause};
 use super::entry::Entry;
 use super::{Cause, Millis};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// What gossip reports about another node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,8 +2,7 @@
 
 use super::{Cause, Millis};
 use crate::basics::id::Boot;
-use alloc::format;
-use alloc::string::String;
+use crate::basics::prelude::*;
 
 /// The latest event for an endpoint. Of two notices, the greater one is current.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -1,9 +1,9 @@
 //! What workers report to the history.
 
 use super::{Agent, Cause, Outage, Stranger};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::routing::{AgentState, EndpointId, Place};
-use alloc::string::String;
 use core::time::Duration;
 
 /// Something that happened to an agent's connection on this node.

@@ -8,15 +8,13 @@ use super::nodes::Nodes;
 use super::schedule::Schedule;
 use super::summary::Summary;
 use super::{Millis, millis};
+use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, fnv1a, splitmix64};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::cluster::records::Kind;
 use crate::routing::{EndpointId, TenantFilter};
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The current time on both clocks.

@@ -6,9 +6,8 @@ use super::codec::{Reader, Writer};
 use super::entry::truncated;
 use super::{Cause, Millis};
 use crate::access::quotas::Owner;
+use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::IpAddr;
 
 /// A failed TLS handshake, or a refusal without a token for the endpoint.

@@ -6,9 +6,8 @@ use super::log::Log;
 use super::nodes::Nodes;
 use super::{Cause, Millis};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use core::net::IpAddr;
 
 /// A summary of one version of a [`Log`].

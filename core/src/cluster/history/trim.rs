@@ -7,10 +7,9 @@ use super::Millis;
 use super::entry::{Agent, Entry, Kind};
 use super::log::Log;
 use super::nodes::Nodes;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 impl Log {

@@ -2,10 +2,9 @@
 //! (`spec/domains.md`).
 
 use super::{Entry, Object};
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::cluster::records::{self, Kind, NEVER};
-use alloc::format;
-use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
 /// A custom domain that the operator has assigned, or a tenant's claim to one.

@@ -2,12 +2,11 @@
 
 use super::domain::{Claim, Reach, split_key};
 use super::{Domain, Entry, Registry, epoch, owner};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::cluster::records::{self, NEVER, Record};
 use crate::routing::EndpointId;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::ops::Bound;
 
 /// The domains and claims, by the keys of their records.

@@ -5,9 +5,8 @@
 
 use super::{Credential, Domain, Tenant};
 use crate::access::endpoints::keys::RuleKeys;
+use crate::basics::prelude::*;
 use crate::cluster::records::{self, Kind, Record};
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::cmp::{Ordering, Reverse};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -5,10 +5,8 @@ use super::{
 };
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::RuleKeys;
+use crate::basics::prelude::*;
 use crate::cluster::records::{self, Kind, Record};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// Decodes the records of managed objects. The result does not depend on the order of their arrival.
 #[derive(Debug)]

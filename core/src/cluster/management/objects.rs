@@ -2,10 +2,8 @@
 
 use super::Object;
 use crate::access::endpoints::keys::RuleKeys;
+use crate::basics::prelude::*;
 use crate::cluster::records::Kind;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

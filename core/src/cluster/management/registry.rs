@@ -4,10 +4,9 @@ use super::{Scope, TenantLimits, owner};
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::Rule;
 use crate::access::endpoints::rules::find_managed;
+use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
 use crate::routing::EndpointId;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// What a node enforces. Clones share their data, and each map can list its changes since a clone.
 #[derive(Clone, Default, Debug)]

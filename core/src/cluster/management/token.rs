@@ -5,9 +5,8 @@
 
 use super::{Credential, Scope};
 use crate::access::auth::CREDENTIAL_ISSUER;
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
-use alloc::format;
-use alloc::string::{String, ToString as _};
 use blake2::{Blake2s256, Digest as _};
 use core::fmt::Debug;
 use core::panic::RefUnwindSafe;

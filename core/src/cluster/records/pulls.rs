@@ -3,11 +3,10 @@
 use super::wire::{Page, Request, Summary};
 use crate::basics::backoff::Backoff;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The progress of replication from each peer that advertises records.

@@ -1,11 +1,10 @@
 //! A record, its encoding, and the order that decides between two versions.
 
+use crate::basics::prelude::*;
 use crate::basics::seed::{fnv1a, splitmix64};
 use crate::basics::varint::{self, Cursor};
 use crate::basics::wall::Wall;
 use crate::cluster::gossip::Malformed;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::fmt;
 
 /// The type of a record. Each kind has its own keys and its own size limit.

@@ -2,10 +2,10 @@
 
 use super::record::{Kind, Record};
 use super::wire::Summary;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::wall::Wall;
-use alloc::sync::Arc;
 use core::ops::Bound;
 
 /// The winning version of every record, including tombstones and expired records.

@@ -3,8 +3,8 @@
 use super::record::Record;
 use super::set::Set;
 use crate::basics::backoff::Backoff;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// Records to write to durable storage.

@@ -2,9 +2,9 @@
 
 use super::record::Record;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::cluster::gossip::Malformed;
-use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// The state of a node's records, which the node advertises in its gossip directory.

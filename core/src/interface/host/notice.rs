@@ -3,10 +3,9 @@
 use super::Port;
 use crate::basics::fault::TlsError;
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use alloc::boxed::Box;
-use alloc::string::String;
 use core::net::SocketAddr;
 
 /// An optional input from the driver, which a host receives only if

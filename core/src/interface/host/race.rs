@@ -1,9 +1,8 @@
 //! Parallel attempts to connect to a host's addresses (Happy Eyeballs, RFC 8305).
 
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::interface::host::Fault;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

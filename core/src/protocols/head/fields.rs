@@ -1,9 +1,8 @@
 //! A list of HTTP header or trailer fields.
 
 use super::{KnownName, elements};
+use crate::basics::prelude::*;
 use alloc::borrow::Cow;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::slice::Iter;
 
 /// The header fields or trailer fields of one message, in their original order.

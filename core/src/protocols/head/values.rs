@@ -1,7 +1,7 @@
 //! Interprets the bytes of request targets and header values.
 
 use super::{RequestHead, elements};
-use alloc::string::String;
+use crate::basics::prelude::*;
 use core::net::{IpAddr, SocketAddr};
 
 /// Converts header bytes to a string for logging, replacing invalid UTF-8.

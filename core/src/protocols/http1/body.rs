@@ -5,8 +5,8 @@ use super::head::{self, ParseError, Search, Syntax};
 use super::rules::{self, ConnectionOptions};
 use crate::basics::limits::Limits;
 use crate::basics::outbox::{COPY_MAX, Outbox, cut_off};
+use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use alloc::boxed::Box;
 use bytes::{Buf as _, BytesMut};
 
 /// An incremental decoder for a message body.

@@ -10,12 +10,11 @@ use super::head::{HeadProgress, ParseError, Syntax};
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
 use crate::basics::outbox::{COPY_MAX, Outbox, cut_off};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Timers;
 use crate::protocols::head::Fields;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 

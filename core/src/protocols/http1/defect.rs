@@ -1,7 +1,6 @@
 //! Diagnostics for invalid responses, to help the service's owner find the problem.
 
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::fmt;
 use http::StatusCode;
 
@@ -169,7 +168,6 @@ fn word(line: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::string::ToString as _;
 
     #[test]
     fn malformed_response_diagnosis_gives_the_line_and_omits_header_values() {

@@ -2,11 +2,11 @@
 //! 9.3). Rejects any message that two parsers could interpret differently.
 
 use super::rules;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{
     Fields, RequestHead, ResponseHead, elements, valid_authority, valid_name,
 };
-use alloc::vec::Vec;
 use http::{Method, StatusCode, Version};
 
 /// The framing of a body, which determines where the body ends.

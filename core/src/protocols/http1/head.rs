@@ -3,10 +3,10 @@
 use super::framing::Body;
 use crate::basics::limits::Limits;
 use crate::basics::outbox::{COPY_MAX, Outbox};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::narrow;
 use crate::protocols::head::{Fields, Line, RequestHead, ResponseHead, Span};
-use alloc::vec::Vec;
 use bytes::{Buf as _, BytesMut};
 use core::mem::MaybeUninit;
 use data_encoding::HEXUPPER;

@@ -1,8 +1,8 @@
 //! Rules for which header and trailer fields an intermediary forwards (RFC 9110, section 7.6).
 
+use crate::basics::prelude::*;
 pub(crate) use crate::protocols::head::same_name as is;
 use crate::protocols::head::{Fields, ResponseHead, elements, is_grpc, valid_name};
-use alloc::vec::Vec;
 use http::StatusCode;
 
 /// Removes hop-by-hop headers and the headers that `Connection` lists (RFC 9110, section 7.6.1).

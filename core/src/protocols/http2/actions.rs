@@ -2,10 +2,10 @@
 
 use super::StreamId;
 use crate::basics::outbox::COPY_MAX;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::impl_protocol;
-use alloc::collections::VecDeque;
 use bytes::BytesMut;
 
 /// Constructors and accessors for the actions that the client and the server share.

@@ -21,6 +21,7 @@ use super::stream::{Progress, Stream, Upgrade};
 use super::violation::Violation;
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -28,9 +29,6 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::{Agenda, Timers};
 use crate::protocols::head::Fields;
 use crate::protocols::http1::{Activity, rules};
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 

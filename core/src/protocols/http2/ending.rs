@@ -14,12 +14,11 @@ use super::connection::{Connection, Side};
 use super::frame::{self, Code, Kind, MAX_31};
 use super::receiving::Reading;
 use super::stream::{Progress, Stream, Timeout};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use crate::protocols::http1::Activity;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 

@@ -3,9 +3,8 @@
 use super::connection::WINDOW;
 use super::frame::{Code, MAX_31, PAYLOAD_MAX};
 use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
+use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use bytes::BytesMut;
 
 /// The lifecycle state of a body.

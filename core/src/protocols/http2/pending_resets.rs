@@ -7,8 +7,8 @@
 
 use super::StreamId;
 use super::budget::TokenBucket;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use alloc::collections::VecDeque;
 
 /// The queue of unsent resets on one connection.
 #[derive(Debug)]

@@ -3,6 +3,7 @@
 
 use super::connection::Side;
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{
     Fields, RequestHead, ResponseHead, Span, text, unchecked_path, valid_authority, valid_name,
@@ -10,8 +11,6 @@ use crate::protocols::head::{
 };
 use crate::protocols::http1::{escape, framing, rules};
 use ParseError::Malformed;
-use alloc::string::String;
-use alloc::vec::Vec;
 use http::{Method, StatusCode, Version};
 
 /// The headers or trailers (a field section) that are being decoded from one header block.

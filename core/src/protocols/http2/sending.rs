@@ -6,9 +6,8 @@ use super::flow::Outgoing;
 use super::frame::{self, END_HEADERS, END_STREAM, Head, Kind, PAYLOAD_MAX};
 use super::hpack::Encoder;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use bytes::Buf as _;
 
 /// The sending half of an HTTP/2 connection.

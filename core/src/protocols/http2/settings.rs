@@ -4,7 +4,7 @@ use super::frame::{self, Kind};
 use super::hpack;
 use crate::basics::limits::Limits;
 use crate::basics::outbox::Outbox;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 pub(super) const HEADER_TABLE_SIZE: u16 = 0x1;
 pub(super) const ENABLE_PUSH: u16 = 0x2;

@@ -14,8 +14,8 @@ use super::connection::Connection;
 use super::ending::{Lifecycle, Timer};
 use super::frame::Code;
 use super::stream::Stream;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The state of the liveness check.

@@ -5,7 +5,7 @@
 use super::StreamId;
 use super::actions::CommonAction;
 use super::connection::{Connection, Side};
-use alloc::string::String;
+use crate::basics::prelude::*;
 use http::Method;
 
 /// A request that was reset as malformed.

@@ -1,7 +1,7 @@
 //! The memory that the buffers of resumable connections share.
 
 use super::{WINDOW_MAX_BYTES, WINDOW_MIN_BYTES};
-use alloc::sync::Arc;
+use crate::basics::prelude::*;
 use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Bounds the total by which buffers exceed [`WINDOW_MIN_BYTES`]. Clones share one total.

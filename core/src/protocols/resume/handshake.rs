@@ -1,10 +1,9 @@
 //! The values of the header that negotiates and resumes a connection.
 
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules::RESUME;
-use alloc::format;
-use alloc::string::String;
 use blake2::{Blake2s256, Digest as _};
 use core::time::Duration;
 use data_encoding::HEXLOWER;

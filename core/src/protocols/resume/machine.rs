@@ -7,11 +7,11 @@ use super::sender::Sender;
 use super::{Budget, DEPARTED, MOVED, is_final};
 use crate::basics::limits::Limits;
 use crate::basics::outbox::split_front;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::narrow;
 use crate::protocols::tcp::flush_timeout;
-use alloc::collections::VecDeque;
 use bytes::BytesMut;
 use core::time::Duration;
 

@@ -1,10 +1,10 @@
 //! Encoding of header blocks: request heads, response heads and trailers. Each block is
 //! self-contained, with no compression state shared between blocks.
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor, put_text};
 use crate::protocols::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
-use alloc::vec::Vec;
 use http::{Method, StatusCode};
 
 /// The code for a header name or method that is not in the static table and follows as a literal.

@@ -3,10 +3,10 @@
 use super::frame::Kind;
 use super::machine::{ConnectionState, Machine};
 use crate::basics::id::StreamId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::stream_map::StreamMap;
 use crate::basics::time::Instant;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The heartbeat state of a tunnel.

@@ -3,9 +3,9 @@
 
 use super::Identity;
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor};
-use alloc::string::String;
 use bytes::BytesMut;
 
 /// The lowest and highest supported protocol versions.

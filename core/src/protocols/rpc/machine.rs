@@ -11,16 +11,13 @@ use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::stream_map::StreamMap;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::varint;
 use crate::protocols::head::RequestHead;
 use crate::protocols::protection::AccessReport;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::string::String;
-use alloc::sync::Arc;
 use bytes::BytesMut;
 
 /// The RPC state machine for one side of a tunnel.

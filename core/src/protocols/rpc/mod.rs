@@ -33,11 +33,10 @@ pub use machine::Machine;
 pub use word::{Reset, Word};
 
 use crate::basics::id::{Boot, StreamId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::bearer::Token;
 use crate::protocols::head::RequestHead;
-use alloc::string::String;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 

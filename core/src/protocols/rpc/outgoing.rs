@@ -5,10 +5,10 @@ use super::machine::Machine;
 use super::stream::{Stage, Tail};
 use super::{Action, Reset, Word, block};
 use crate::basics::id::StreamId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint;
 use crate::protocols::head::ResponseHead;
-use alloc::boxed::Box;
 
 impl<T: Copy> Machine<T> {
     pub(super) fn send_event(&mut self, id: StreamId, word: Word) {

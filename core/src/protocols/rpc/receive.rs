@@ -7,13 +7,12 @@ use super::stream::{Stage, Stream};
 use super::{Action, Reset, Word, block, hello};
 use crate::basics::id::{Boot, StreamId};
 use crate::basics::outbox::split_front;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor};
 use crate::protocols::bearer::Token;
 use crate::protocols::head::valid_target;
 use crate::protocols::protection::AccessReport;
-use alloc::string::String;
-use alloc::vec::Vec;
 use bytes::{Buf as _, BytesMut};
 
 impl<T: Copy> Machine<T> {

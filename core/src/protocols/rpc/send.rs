@@ -7,12 +7,9 @@ use super::turns::Turns;
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::outbox::{COPY_MAX, Outbox, split_front};
+use crate::basics::prelude::*;
 use crate::basics::varint;
 use crate::protocols::head::Fields;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 
 /// The sending half of a tunnel.

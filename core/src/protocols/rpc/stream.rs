@@ -3,12 +3,11 @@
 use super::Reset;
 use super::hello::CREDIT_MAX;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint;
 use crate::protocols::head::Fields;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use core::time::Duration;
 
 /// The stage of one direction of a call.

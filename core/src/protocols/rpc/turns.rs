@@ -2,7 +2,7 @@
 
 use super::stream::Group;
 use crate::basics::id::StreamId;
-use alloc::collections::VecDeque;
+use crate::basics::prelude::*;
 
 /// A two-level round-robin queue: groups take turns, and so do the streams within each group. A
 /// group with many streams therefore delays another group by only one frame per round.

@@ -1,10 +1,9 @@
 //! The heads that open a TCP call on a tunnel or link.
 
+use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::proxy_protocol::Addresses;
-use alloc::format;
-use alloc::string::ToString as _;
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use http::{Method, StatusCode};
 

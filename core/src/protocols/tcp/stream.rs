@@ -4,14 +4,12 @@ use super::websocket::{Message, WebSocket};
 use crate::basics::limits::Limits;
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::outbox::{Outbox, split_front, unpin};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::protocols::socket::Event;
 use crate::protocols::ws;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 

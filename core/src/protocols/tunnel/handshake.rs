@@ -5,14 +5,13 @@ use crate::basics::fault::{Fault, ProxyError};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::client;
 use crate::protocols::{rpc, tcp, ws};
-use alloc::string::String;
-use alloc::sync::Arc;
 use bytes::BytesMut;
 use core::time::Duration;
 

@@ -22,6 +22,7 @@ use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
@@ -29,9 +30,6 @@ use crate::protocols::protection::AccessReport;
 use crate::protocols::rpc::{Reset, Word};
 use crate::protocols::socket::Event;
 use crate::protocols::{rpc, ws};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 use bytes::BytesMut;
 
 /// An input to the tunnel state machine.

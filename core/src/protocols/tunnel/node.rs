@@ -1,9 +1,8 @@
 //! The `x-pico-node` handshake header, which carries a node's instance ID.
 
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use alloc::format;
-use alloc::string::String;
 
 /// Reads the instance ID from the `x-pico-node` header, which must occur exactly once.
 pub(crate) fn read_boot(fields: &Fields) -> Option<Boot> {

@@ -3,8 +3,8 @@
 
 use super::node::parse_boot;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use alloc::format;
 
 /// The `x-pico-shortcut` header. An agent sends it to request a shortcut (a direct tunnel to an
 /// entry node), and a node echoes it to grant one.

@@ -3,11 +3,11 @@
 use super::{ClientHandshake, Input, Machine};
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc;
 use crate::protocols::socket::Event;
-use alloc::boxed::Box;
 use core::time::Duration;
 
 /// The lifecycle stage of a tunnel. `H` is the handshake type, and `T` is the tag type for calls.

@@ -7,8 +7,8 @@ extern crate std;
 
 use super::Kind;
 use crate::basics::outbox::{COPY_MAX, Outbox};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use alloc::string::String;
 use std::io::Cursor;
 use tungstenite::protocol::frame::FrameHeader;
 use tungstenite::protocol::frame::coding::{self, CloseCode, Data, OpCode};

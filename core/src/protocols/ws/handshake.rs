@@ -4,10 +4,10 @@
 //! machines, which report the result in `http1::server::Request::upgrade`.
 
 use super::codec;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Dice;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, elements};
-use alloc::string::String;
 use data_encoding::BASE64;
 use http::{Method, StatusCode};
 

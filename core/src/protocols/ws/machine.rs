@@ -7,12 +7,10 @@ use super::{Action, Input, Kind, Role, close};
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 use bytes::{Buf, BytesMut};
 use core::time::Duration;
 

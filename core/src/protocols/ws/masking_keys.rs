@@ -1,8 +1,8 @@
 //! Generation of a client's masking keys (RFC 6455, section 5.3).
 
 use super::codec::Key;
+use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, Seed};
-use alloc::boxed::Box;
 
 /// A deterministic sequence of masking keys derived from a seed.
 #[derive(Debug)]

@@ -1,10 +1,9 @@
 //! Buffers a body between two connections, enforcing flow control and keeping a copy for retries.
 
 use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
+use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc::Word;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
 use bytes::BytesMut;
 
 /// A request or response body passing through a call.

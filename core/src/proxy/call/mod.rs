@@ -20,6 +20,7 @@ pub(crate) use record::{Outcome, Record, is_open_ended, path};
 pub(crate) use remainder::Remainder;
 
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
@@ -27,8 +28,6 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{Reset, Word};
 use crate::routing::{Place, RouteKey, Tried};
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::time::Duration;
 use credit::RelayCredit;
 use http::StatusCode;

@@ -1,11 +1,11 @@
 //! Per-call data for the access log and metrics.
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::note;
 use crate::protocols::head::{RequestHead, ResponseHead, text, unchecked_path};
 use crate::routing::Place;
-use alloc::string::String;
 use core::net::IpAddr;
 use core::time::Duration;
 use http::{Method, StatusCode};

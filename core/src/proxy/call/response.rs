@@ -1,6 +1,7 @@
 //! Forwards the callee's response to the caller.
 
 use super::{Action, Body, Call, Caller, Response, Stage, length, should_forward_interim};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
@@ -8,7 +9,6 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::rpc::Word;
-use alloc::collections::VecDeque;
 use bytes::BytesMut;
 use http::StatusCode;
 

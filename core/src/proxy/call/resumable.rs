@@ -2,6 +2,7 @@
 
 use super::retry::{Failed, reason_for_client};
 use super::{Action, Call, Caller, Stage};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
@@ -9,7 +10,6 @@ use crate::protocols::resume::record::Summary;
 use crate::protocols::resume::{GONE, MOVED};
 use crate::protocols::rpc::{Reset, Word};
 use crate::routing::{Failure, Tried};
-use alloc::collections::VecDeque;
 
 impl Call {
     /// Corrects the statistics for `length` bytes of records from the caller.

@@ -2,11 +2,11 @@
 
 use super::{Action, Call, Caller, Response, Stage};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc::{Reset, Word};
 use crate::routing::{Failure, HEADER, Place, Tried};
-use alloc::collections::VecDeque;
 
 /// A failed attempt: the target and the reset that ended the call there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -2,12 +2,11 @@
 
 use super::{Call, Response};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::traffic::{Attempt, Billing, Cause, Path, Sample, Trace};
 use crate::routing::{Place, RouteKey};
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The course of a call, and how much of it has been reported. A call that succeeds at its first

@@ -4,11 +4,10 @@ mod template;
 
 pub use template::{ErrorPage, InvalidTemplate, escape_html};
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, ResponseHead, elements};
 use crate::proxy::answer::Reply;
-use alloc::format;
-use alloc::string::String;
 use bytes::BytesMut;
 use core::fmt::Display;
 

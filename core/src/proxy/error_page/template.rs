@@ -1,7 +1,7 @@
 //! The HTML template of the error page.
 
+use crate::basics::prelude::*;
 use alloc::borrow::Cow;
-use alloc::string::String;
 use core::fmt::{self, Display, Write as _};
 use thiserror::Error;
 
@@ -130,7 +130,6 @@ const PLACEHOLDERS_MAX: usize = 64;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::string::ToString as _;
 
     #[test]
     fn template_values_are_html_escaped_and_not_expanded_again() {

@@ -3,10 +3,8 @@
 use super::cause::SLOW_REMEDY;
 use super::series::Series;
 use super::{Cause, Counts, STEP_SECONDS, Sparse};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 

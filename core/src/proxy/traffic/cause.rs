@@ -1,7 +1,7 @@
 //! Why a request did not succeed, and what an operator can do about it.
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use alloc::string::{String, ToString as _};
 
 /// Why a request did not succeed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -1,9 +1,9 @@
 //! The counters of a set of requests.
 
 use super::{Cause, Sample};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor, narrow, wide};
-use alloc::vec::Vec;
 use core::fmt;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};

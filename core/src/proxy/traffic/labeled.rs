@@ -1,10 +1,9 @@
 //! The cumulative counters behind the metrics by endpoint.
 
 use super::{Counts, STEP_SECONDS};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::routing::RouteKey;
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 
 /// The counters of the endpoints that have a label of their own, and the sum for all others.
 ///

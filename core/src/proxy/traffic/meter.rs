@@ -1,11 +1,10 @@
 //! A worker's traffic counters since it last reported them.
 
 use super::{Counts, Sample, Totals, Trace};
+use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::basics::time::Instant;
 use crate::routing::RouteKey;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 
 /// Adds up the samples of one worker by endpoint.
 #[derive(Debug, Default)]

@@ -24,8 +24,8 @@ pub(crate) use totals::Billing;
 pub use totals::Totals;
 pub(crate) use traces::{Attempt, Path, Trace};
 
+use crate::basics::prelude::*;
 use crate::routing::RouteKey;
-use alloc::boxed::Box;
 use core::time::Duration;
 
 /// What a client's call has done since its previous sample. Most calls yield only one.

@@ -1,8 +1,8 @@
 //! A compact time series of counters.
 
 use super::{Counts, STEPS};
+use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor, wide};
-use alloc::vec::Vec;
 
 /// The counters of the recent steps that had any traffic.
 ///

@@ -5,14 +5,13 @@ use super::meter::{INTERVAL_SECONDS, Reading};
 use super::series::Series;
 use super::traces::Traces;
 use super::{Activity, Batch, Counts, STEP_SECONDS, STEPS, Sparse, Trace};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::routing::{RouteKey, Routes, TenantFilter};
 use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::ops::Bound;
 use core::time::Duration;
 

@@ -2,7 +2,6 @@ use super::*;
 use crate::basics::id::Boot;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::varint::{narrow, wide};
-use alloc::vec::Vec;
 
 /// An endpoint whose calls go to a random target of the best rank.
 struct Rig {

@@ -1,14 +1,12 @@
 //! The messages between the control plane and the ACME client.
 
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::cluster::challenges::HttpChallenges;
 use crate::cluster::records::WriteError;
 use crate::server::admin::RequestId;
 use crate::server::certificates::{AcmeReport, Row};
 use crate::server::snapshot::Snapshot;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// A message from the control plane to the ACME client.

@@ -11,15 +11,13 @@ use super::certificates::{AcmeReport, Row};
 use super::node::Node;
 use super::snapshot::Snapshot;
 use crate::basics::machine::Machine as _;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::cluster::acme::{self, Challenge, Input, Manager, Method, Status, Wanted};
 use crate::cluster::challenges::{HttpChallenges, Zones};
 use crate::cluster::records::{Kind, WriteError};
 use alloc::collections::{BTreeSet, VecDeque};
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// Obtains the certificates that a node's configuration requires.

@@ -1,11 +1,9 @@
 //! Determines the names that need automatic certificates, and their challenges.
 
+use crate::basics::prelude::*;
 use crate::cluster::acme::{Method, Wanted, certificate_name, is_private};
 use crate::server::snapshot::Snapshot;
 use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// The settings that determine which names get certificates, and how the CA validates them.
 #[derive(Clone, Debug)]

@@ -3,6 +3,7 @@
 use super::{Operation, Request, Response};
 use crate::basics::id::{AskId, ConnId, WorkerId};
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -11,7 +12,6 @@ use crate::server::cluster_query::Job;
 use crate::server::shares::Shares;
 use crate::server::status::details::{Details, Render};
 use crate::server::status::{Page, Query, Write};
-use alloc::string::String;
 
 /// The connections that wait for a [`Response`], each with its timeout.
 #[derive(Default, Debug)]

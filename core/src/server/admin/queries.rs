@@ -4,6 +4,7 @@
 use super::{Operation, Request, RequestId, Response};
 use crate::basics::id::{Boot, WorkerId};
 use crate::basics::machine::Machine;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::Absence;
@@ -14,9 +15,6 @@ use crate::server::node::revocations::Edit;
 use crate::server::settings::Settings;
 use crate::server::status::query::Tallies;
 use alloc::collections::{BTreeMap, VecDeque};
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::SocketAddr;
 

@@ -2,6 +2,7 @@
 
 use crate::access::auth::principal::Principal;
 use crate::basics::id::{AskId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::answer::Reply;
@@ -10,9 +11,6 @@ use crate::server::management::Command;
 use crate::server::node::revocations::Edit;
 use crate::server::status::Report;
 use crate::server::status::details::Details;
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::sync::Arc;
 use bytes::Bytes;
 
 /// Identifies a request by the worker that received it and that worker's ID for it.

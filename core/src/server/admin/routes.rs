@@ -5,6 +5,7 @@ use super::{Caller, Operation, Request};
 use crate::access::auth::invite::contains_invite;
 use crate::access::auth::jwt::contains_jwt;
 use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::wall::Wall;
 use crate::cluster::acme::certificate_name;
@@ -25,11 +26,7 @@ use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
 use crate::server::status::{Page, Paging, Query, tunnel_key};
 use crate::server::traffic;
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
 use http::Method;
 
 /// The method, path and parser of each route. GET includes HEAD, `*` matches the rest of a path, and

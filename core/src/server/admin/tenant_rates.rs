@@ -1,9 +1,9 @@
 //! The rate limit of each tenant's requests to the API (`spec/scopes.md`).
 
 use super::Request;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use alloc::string::String;
 use core::time::Duration;
 
 /// A token bucket for each recently active tenant, stored as the time at which it is full (GCRA).

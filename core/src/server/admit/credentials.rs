@@ -8,11 +8,11 @@ use crate::access::endpoints::{
     Authentication, Lookup, Rule, Users, basic_challenge, basic_credentials, look_up,
 };
 use crate::access::login::wire;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::protocols::head::{Fields, RequestHead, valid_value};
 use crate::routing::EndpointId;
-use alloc::boxed::Box;
 use http::Method;
 
 /// The credentials of a request that remain to be checked.

@@ -2,6 +2,7 @@
 
 use super::Admission;
 use crate::access::login::cookie;
+use crate::basics::prelude::*;
 use crate::protocols::head::RequestHead;
 use crate::routing::{EndpointId, PublicUrl, host_name, host_of};
 use crate::server::check::LoginStep;
@@ -11,8 +12,6 @@ use crate::server::login::flow::{
 use crate::server::login::session::Session;
 use crate::server::login::site::{Site, can_redirect};
 use crate::server::login::{Error, KeyId};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 
 /// A request's part in a login.
 #[derive(Debug)]

@@ -1,6 +1,7 @@
 //! Recognizes and validates the requests that open a connection to a TCP endpoint.
 
 use super::Admission;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, elements};
 use crate::protocols::http1::framing;
@@ -8,7 +9,6 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::resume::handshake::{self, PATH_SUFFIX};
 use crate::protocols::{tcp, ws};
 use crate::routing::{EndpointId, Protocol, RouteKey, endpoint_by_authority};
-use alloc::boxed::Box;
 use http::Method;
 
 /// A client's request for a connection to a TCP endpoint.

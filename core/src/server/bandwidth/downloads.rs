@@ -4,13 +4,13 @@
 
 use super::scheduler::Scheduler;
 use super::{Context, Released};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::call::Body;
 use crate::server::message::CallId;
-use alloc::sync::Arc;
 use bytes::BytesMut;
 
 /// The responses that have delayed data.

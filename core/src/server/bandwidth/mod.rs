@@ -10,12 +10,10 @@ mod scheduler;
 mod uploads;
 
 use super::message::CallId;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::protocols::rpc::Word;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 use downloads::Downloads;
 use uploads::Uploads;

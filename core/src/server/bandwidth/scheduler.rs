@@ -7,13 +7,12 @@
 //! delays the following turns.
 
 use super::Context;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::server::message::CallId;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The buckets and queues of the recently active tenants.

@@ -4,12 +4,12 @@
 
 use super::scheduler::{Scheduler, min_slice};
 use super::{Context, Released};
+use crate::basics::prelude::*;
 use crate::basics::varint::narrow;
 use crate::protocols::rpc::Word;
 use crate::server::message::CallId;
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
-use alloc::sync::Arc;
 
 /// The unfinished request bodies of tenants that have a limit.
 #[derive(Debug)]

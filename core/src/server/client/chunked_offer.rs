@@ -4,10 +4,10 @@
 //! chunked body is therefore buffered before the request is forwarded.
 
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::protocols::http1::framing::{self, Body};
 use crate::protocols::http1::{rules, server::Request};
-use alloc::string::ToString as _;
 use bytes::BytesMut;
 
 /// An upgrade request with a chunked body, and the part of the body received so far.

@@ -13,6 +13,7 @@ mod tokens;
 
 use super::Client;
 use super::vary::Vary;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::note::Note;
@@ -21,7 +22,6 @@ use crate::routing::RouteKey;
 use crate::server::admit::Admitted;
 use crate::server::connection::Action;
 use admission::Suspended;
-use alloc::boxed::Box;
 pub(super) use classify::Reuse;
 use local::Page;
 pub(super) use tokens::PresentedToken;

@@ -1,14 +1,12 @@
 //! Header rewriting for the requests and responses that a node proxies.
 
+use crate::basics::prelude::*;
 use crate::basics::seed::splitmix64;
 use crate::protocols::head::{
     Absolute, Fields, Line, RequestHead, ResponseHead, elements, valid_authority,
 };
 use crate::protocols::http1::rules;
 use crate::server::settings::Settings;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::IpAddr;
 use data_encoding::{BASE64, HEXLOWER};
 use http::{Method, Version};

@@ -8,6 +8,7 @@ use super::tcp::TcpConnection;
 use crate::access::auth::{Revocation, Token};
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
@@ -21,10 +22,6 @@ use crate::routing::EndpointId;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 

@@ -4,12 +4,11 @@
 //! CGI, read a chunked body as empty. An HTTP/2 client need not declare a length, so the node waits
 //! briefly for the body of such a request, and adds `Content-Length` if the body is complete.
 
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::protocols::http1::server::Request;
 use crate::protocols::http2::{self, Buffered, StreamId};
 use alloc::collections::BTreeMap;
-use alloc::string::ToString as _;
-use alloc::vec::Vec;
 use core::time::Duration;
 use http::Method;
 

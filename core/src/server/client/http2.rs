@@ -6,6 +6,7 @@ use super::http1_form::{self, AwaitedBodies};
 use crate::access::auth::{Revocation, Token};
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
@@ -22,10 +23,6 @@ use crate::routing::EndpointId;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 /// An HTTP/2 client connection.
 #[derive(Debug)]

@@ -1,12 +1,11 @@
 //! Hop limits: `Max-Forwards` (RFC 9110, section 7.6.2) and loop detection (RFC 8586).
 
 use super::forward::{CDN_LOOP_ID, version_of};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{RequestHead, elements};
 use crate::protocols::http1::rules;
 use crate::proxy::answer::{self, Reply};
-use alloc::format;
-use alloc::vec::Vec;
 use http::{Method, Version};
 
 /// Decrements `Max-Forwards` on an OPTIONS or TRACE request. If it is already 0, returns the

@@ -51,6 +51,7 @@ pub(super) mod tcp;
 mod vary;
 
 use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
 use crate::protocols::head::RequestHead;
 use crate::protocols::rpc::Word;
@@ -59,10 +60,6 @@ use crate::server::admit::Admission;
 use crate::server::connection::{Action, Inactivity};
 use crate::server::message::CallId;
 use crate::server::settings::Settings;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::string::ToString as _;
-use alloc::sync::Arc;
 use bytes::Bytes;
 use core::net::SocketAddr;
 

@@ -1,10 +1,9 @@
 //! Redirects from plain HTTP to HTTPS (`spec/tls.md`, "Redirects").
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 use crate::proxy::answer::{self, Reply};
-use alloc::format;
-use alloc::string::String;
 use http::Method;
 
 /// Builds the redirect to the requested URL with the scheme `https` and `port`.

@@ -1,9 +1,9 @@
 //! The `Vary` header of responses whose endpoint was not selected by the URL (`spec/routing.md`).
 
+use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, valid_name};
 use crate::routing::HEADER;
 use crate::server::options::Options;
-use alloc::vec::Vec;
 
 /// What selected the endpoint of a request, besides the URL that a cache uses as its key.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

@@ -1,13 +1,12 @@
 //! `/status/certificates`: the certificates of all nodes, from files and from ACME.
 
 use super::{ClusterQuery, Context, Parameters, Refusal};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::server::certificates::{Entry, Page, STATES};
 use crate::server::node::Node;
 use crate::server::status::NODES_NAMED;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde::Serialize;
 
 /// The query for one page of certificates. Certificates with the same name share a page.

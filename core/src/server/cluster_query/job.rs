@@ -3,6 +3,7 @@
 use super::response::{self, Json, Missing, NodePart};
 use super::{ClusterQuery, Context, PART_PREFIX, Parameters, Refusal, percent_decoded};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::Absence;
 use crate::server::admin::Operation;
@@ -10,9 +11,6 @@ use crate::server::node::Node;
 use crate::server::status::query::StatusQuery;
 use crate::server::status::{self, PREFIX};
 use crate::server::worker::Worker;
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::string::String;
 use core::any::Any;
 use core::fmt::Debug;
 

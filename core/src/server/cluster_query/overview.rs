@@ -1,13 +1,12 @@
 //! `/status/cluster`: the health of each node, as that node reports it.
 
 use super::{ClusterQuery, Context, Parameters, Refusal};
+use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
 use crate::server::node::Node;
 use crate::server::status::{NodeRow, Paging};
 use crate::server::worker::Worker;
 use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 

@@ -1,14 +1,13 @@
 //! The parser for query strings.
 
 use super::Refusal;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{narrow, wide};
 use crate::cluster::gossip::NodeId;
 use crate::cluster::management::tenant_name;
 use crate::server::status::Paging;
 use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
 use core::ops::RangeInclusive;
 use core::str::FromStr;
 use percent_encoding::percent_decode_str;

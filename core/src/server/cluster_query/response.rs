@@ -1,10 +1,10 @@
 //! The JSON responses of cluster-wide queries, to operators and to other nodes.
 
 use super::{Context, PART_MAX_BYTES};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::cluster::api::{self, Absence, Envelope, MissingNode};
-use alloc::string::{String, ToString as _};
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

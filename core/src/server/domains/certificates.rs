@@ -1,11 +1,9 @@
 //! Whether the cluster can serve HTTPS for a custom domain.
 
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::server::certificates::{AcmeReport, Row};
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
 use core::time::Duration;
 
 /// The automatic certificates, as the node's ACME client last reported them.

@@ -12,8 +12,7 @@ mod status;
 pub(super) use checker::Checker;
 pub(super) use status::Standing;
 
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use core::net::IpAddr;
 
 /// The DNS queries for one domain. All names are absolute, and have no trailing dot.

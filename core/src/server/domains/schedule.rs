@@ -1,10 +1,9 @@
 //! When each domain is checked, within limits on the rate and concurrency of lookups.
 
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use alloc::format;
-use alloc::sync::Arc;
 use core::time::Duration;
 
 /// The planned and running checks. Recent and older domains take turns, and so do the owners within

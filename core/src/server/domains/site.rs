@@ -1,12 +1,10 @@
 //! The cluster's own host names, against which the DNS records of a custom domain are checked.
 
 use super::Answer;
+use crate::basics::prelude::*;
 use crate::cluster::management::owner;
 use crate::routing::{EndpointId, PublicUrl};
 use crate::server::assembly::Assembly;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// The names under which clients reach the cluster.
 #[derive(Debug)]

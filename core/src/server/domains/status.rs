@@ -3,6 +3,7 @@
 use super::Checker;
 use super::certificates::Coverage;
 use super::site::proof_name;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::{DnsRecord, Domain};
 use crate::cluster::management::domain::Reach;
@@ -10,8 +11,6 @@ use crate::routing::EndpointId;
 use crate::server::admin::Request;
 use crate::server::certificates::Row;
 use crate::server::snapshot::Snapshot;
-use alloc::format;
-use alloc::string::String;
 
 /// What the records state about a domain or claim.
 #[derive(Clone, Copy, Debug)]

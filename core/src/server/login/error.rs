@@ -2,8 +2,8 @@
 
 use super::Failure;
 use crate::access::login::Identity;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use alloc::string::String;
 use thiserror::Error;
 
 /// A failure that the user sees. The messages can contain text from the provider.

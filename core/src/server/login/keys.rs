@@ -1,9 +1,7 @@
 //! Authenticated encryption of the values that travel through the browser.
 
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use blake2::{Blake2s256, Digest as _};
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};

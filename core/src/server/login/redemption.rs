@@ -2,10 +2,9 @@
 
 use crate::access::login::Identity;
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::interface::host::Action;
 use crate::server::message::{Message, ToWorker};
-use alloc::boxed::Box;
-use alloc::string::String;
 use core::fmt;
 
 /// A request to redeem an authorization code at the provider (RFC 6749, section 4.1.3).

@@ -7,11 +7,10 @@ use crate::access::auth::index::Index;
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::access::login::cookie::Cookie;
 use crate::access::login::{AllowList, Identity, wire};
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::varint::{self, Cursor};
 use crate::protocols::head::Fields;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// A user's login at one [`Site`].

@@ -1,7 +1,7 @@
 //! A node's settings for browser login.
 
 use super::Keys;
-use alloc::string::String;
+use crate::basics::prelude::*;
 use core::time::Duration;
 
 /// What a node needs to start logins and to read sessions.

@@ -1,12 +1,10 @@
 //! The host names on which users can log in.
 
+use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::protocols::head::RequestHead;
 use crate::proxy::error_page::is_navigation;
 use crate::routing::{EndpointId, Hosts, PublicUrl, host_name, host_of};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use http::Method;
 
 /// An endpoint under one of its own host names. Tickets and sessions are valid for one site.

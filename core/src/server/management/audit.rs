@@ -1,11 +1,10 @@
 //! The audit log: who changed what (`spec/management.md`).
 
 use super::{Error, Output, Transaction};
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::cluster::api::management::Change;
 use crate::cluster::records::{self, Kind, Record};
-use alloc::format;
-use alloc::vec::Vec;
 
 /// Lists the recent changes, newest first.
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {

@@ -1,12 +1,10 @@
 //! Exports and imports a cluster's records, page by page (`spec/backups.md`).
 
 use super::{Body, Error, Output, Transaction};
+use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::cluster::api::management::{BackupPage, Change, Restored};
 use crate::cluster::records::{Kind, Record};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use data_encoding::{BASE64, HEXLOWER};
 
 /// Returns the page that follows the cursor in the body.

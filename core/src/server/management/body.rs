@@ -1,9 +1,7 @@
 //! Reads the JSON body of a request field by field, so that each error names its field.
 
 use super::Error;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 use serde::de::DeserializeOwned;
 use serde_json::{Map, Value};
 

@@ -3,6 +3,7 @@
 use super::transaction::{common, default_endpoints};
 use super::{Body, Error, Output, Transaction, last_use, tenants};
 use crate::access::auth::{EndpointPattern, Revoked};
+use crate::basics::prelude::*;
 use crate::basics::seed::{fnv1a, splitmix64};
 use crate::cluster::api::management as api;
 use crate::cluster::management::{
@@ -10,9 +11,6 @@ use crate::cluster::management::{
 };
 use crate::cluster::records::{Kind, NEVER};
 use crate::interface::host::Port;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::json;
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {

@@ -5,6 +5,7 @@
 
 use super::transaction::common;
 use super::{Error, Output, Transaction};
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::cluster::acme::certificate_name;
 use crate::cluster::api::management as api;
@@ -13,9 +14,6 @@ use crate::cluster::management::{Domain, Entry, owner};
 use crate::cluster::records::{Kind, NEVER};
 use crate::routing::EndpointId;
 use crate::server::domains::Standing;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::json;
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {

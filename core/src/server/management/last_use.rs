@@ -4,14 +4,13 @@
 //! that holds such a tunnel, and counts as current for as long as that node is alive.
 
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::cluster::management::Registry;
 use crate::cluster::records::{self, Kind};
 use crate::routing::Peers;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};
 

@@ -4,6 +4,7 @@ use super::peers::Peers;
 use super::{Command, Error, Output, Transaction, audit};
 use crate::access::auth::{self, Revocation};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
@@ -21,11 +22,6 @@ use crate::server::directory_entry::Support;
 use crate::server::domains::{Answer, Checker, Lookup};
 use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
-use alloc::collections::VecDeque;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The managed objects of a node, and the requests that are in progress.

@@ -20,9 +20,8 @@ pub(super) mod usage;
 pub(super) use last_use::LastUse;
 pub(super) use machine::{Action, Management, Surroundings};
 
+use crate::basics::prelude::*;
 use crate::protocols::head::RequestHead;
-use alloc::string::String;
-use alloc::vec::Vec;
 use body::Body;
 pub(super) use output::{Error, Output};
 use transaction::Transaction;

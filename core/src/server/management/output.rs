@@ -1,12 +1,10 @@
 //! The results of the management API's handlers.
 
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::proxy::answer::{self, Reply};
 use crate::server::admin::Response;
 use crate::server::cluster_query::Refusal;
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::string::String;
 use core::fmt::Display;
 use serde::Serialize;
 use serde_json::{Map, Value, json};

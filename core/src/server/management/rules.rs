@@ -6,13 +6,11 @@ use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
 use crate::access::endpoints::pasted::{clean, clean_user};
 use crate::access::endpoints::users::stored_password;
+use crate::basics::prelude::*;
 use crate::cluster::management::{Entry, owned_rules, owner};
 use crate::cluster::records::{Kind, NEVER, Record};
 use crate::interface::host::Port;
 use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 

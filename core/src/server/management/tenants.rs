@@ -3,15 +3,13 @@
 use super::transaction::common;
 use super::{Error, Output, Transaction, last_use};
 use crate::access::endpoints::keys::RuleKeys;
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::cluster::api::management as api;
 use crate::cluster::management::{
     Credential, Entry, Object, Tenant, TenantLimits, credential_prefix, owned_rules, tenant_name,
 };
 use crate::cluster::records::{Kind, Record};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde_json::Map;
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {

@@ -3,6 +3,7 @@
 use super::peers::Peers;
 use super::{Body, Command, Error, Output, Surroundings};
 use crate::access::auth::EndpointPattern;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Dice, fnv1a};
 use crate::basics::sorted_set::SortedSet;
@@ -14,10 +15,6 @@ use crate::interface::host::Port;
 use crate::server::admin::Request;
 use crate::server::cluster_query::Parameters;
 use crate::server::domains::Checker;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use http::Method;
 use serde::Serialize;
 use serde_json::{Map, Value, json};

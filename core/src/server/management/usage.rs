@@ -1,6 +1,7 @@
 //! `GET /usage` (`spec/usage.md`).
 
 use super::{Error, Output, Transaction};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{narrow, wide};
@@ -13,9 +14,6 @@ use crate::proxy::answer;
 use crate::proxy::traffic::Totals;
 use crate::server::cluster_query::Parameters;
 use crate::server::status::Paging;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use jiff::civil::Date;
 use serde_json::json;
 

@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::cluster::Cluster;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::records::{self, Kind};
 use crate::interface::host::Action;
@@ -11,11 +12,6 @@ use crate::server::admin::{RequestId, Response};
 use crate::server::certificates::{AcmeReport, RenewalReceipt, Row};
 use crate::server::cluster_query::Refusal;
 use crate::server::message::{Message, ToDriver};
-use alloc::collections::VecDeque;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::Bytes;
 
 /// The control plane's view of the ACME client.

@@ -4,14 +4,13 @@
 use super::Node;
 use super::peer_request::Purpose;
 use crate::basics::machine::Machine as _;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::gossip;
 use crate::server::admin::queries::{Action, Input};
 use crate::server::admin::{Operation, Request, RequestId, Response};
 use crate::server::cluster_query::{Context, Job};
 use crate::server::message::ToWorker;
-use alloc::format;
-use alloc::sync::Arc;
 
 impl Node {
     pub(super) fn handle_admin_request(&mut self, request: Arc<Request>) {

@@ -2,6 +2,7 @@
 //! how many of them should move.
 
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -9,8 +10,6 @@ use crate::basics::time::Instant;
 use crate::cluster::gossip::directory::weight_of;
 use crate::routing::{Place, RouteChange, Routes, Upstream};
 use crate::server::settings::Rebalance;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The rebalancer, which tracks the number of upstreams on each node.

@@ -1,13 +1,11 @@
 //! Compares the wall clocks of the cluster's nodes (`spec/clocks.md`).
 
 use crate::access::auth::{Revocation, Revoked};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
 use crate::interface::event::{Event, Events};
 use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The clocks of the cluster at one moment. All offsets are seconds ahead of this node's clock.

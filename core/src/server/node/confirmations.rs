@@ -6,6 +6,7 @@ use super::peer_request::Purpose;
 use super::revocations::Requested;
 use crate::access::auth::Revocation;
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::records::{self, Push, Record};
@@ -14,7 +15,6 @@ use crate::server::admin::{Request, RequestId};
 use crate::server::management::{Error, Output};
 use crate::server::message::Enforced;
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The changes that have been made, and whose responses wait.

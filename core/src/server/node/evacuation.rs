@@ -7,13 +7,13 @@
 use super::balance::local;
 use super::move_pacer::MovePacer;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::event::{Event, Events, StrandedCause};
 use crate::routing::{EndpointId, PeerHealth, Peers, Place, RouteKey, Routes, Upstream};
 use crate::server::settings::Settings;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The progress of a draining node's agents toward other nodes.

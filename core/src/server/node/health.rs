@@ -4,6 +4,7 @@
 //! the workers' ejections to operators.
 
 use super::Node;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
@@ -11,8 +12,6 @@ use crate::routing::{AgentState, Ejection, Place, RouteKey, ShortKey, Upstream};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::details::HealthDetails;
 use crate::server::status::{EndpointRow, NodePart, Query};
-use alloc::format;
-use alloc::string::String;
 use core::time::Duration;
 
 /// The local tunnels that are unavailable, and the targets that workers have ejected.

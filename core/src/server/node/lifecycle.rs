@@ -1,8 +1,8 @@
 //! The stages of a control plane, from joining its cluster to the end of its shutdown.
 
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use alloc::vec::Vec;
 
 #[derive(Debug)]
 pub(super) enum Lifecycle {

@@ -2,6 +2,7 @@
 
 use super::confirmations::Outcome;
 use super::{Lifecycle, Node};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
@@ -12,8 +13,6 @@ use crate::server::admin::{Request, Response};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::management::{Action, Command, Management, Surroundings};
 use crate::server::message::ToWorker;
-use alloc::string::String;
-use alloc::sync::Arc;
 use bytes::Bytes;
 
 impl Node {

@@ -4,10 +4,10 @@
 //! and no agent gets through. The pacer is a sliding window that grows with each answer, like TCP's
 //! slow start, and settles where a move takes about [`TARGET_DELAY`].
 
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::RouteKey;
-use alloc::collections::VecDeque;
 use core::time::Duration;
 
 /// The endpoints whose agents have yet to be asked to move, and the unanswered requests.

@@ -4,10 +4,10 @@
 //! for each address that they skipped earlier, which after a rolling restart applies to all of them.
 
 use super::balance::MOVE_TIMEOUT;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::routing::RouteKey;
-use alloc::vec::Vec;
 
 /// The endpoints whose agents were recently asked to move, each with the time at which the request
 /// expires and the number of retries left.

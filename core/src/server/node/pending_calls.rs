@@ -6,14 +6,12 @@
 //! calls immediately.
 
 use super::Node;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::routing::{Failure, RouteChange, RouteKey, Routes};
 use crate::server::message::{PendingCall, ToWorker};
 use crate::server::shares::Shares;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The calls that are waiting for their endpoint to get an upstream, and the state that determines

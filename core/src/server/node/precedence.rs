@@ -4,6 +4,7 @@
 use super::Node;
 use crate::access::endpoints::{Authentication, Rule};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::interface::host::Port;
@@ -11,7 +12,6 @@ use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restrict
 use crate::routing::{EndpointId, Place, Protocol, RouteChange, RouteKey, Routes, ShortKey};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Declaration, ToWorker};
-use alloc::vec::Vec;
 
 /// The protection of the cluster's agents, and the targets that are on standby as a result.
 #[derive(Default, Debug)]

@@ -1,10 +1,10 @@
 //! Sends the node's configuration, routes and revocations to the parts that enforce them.
 
 use super::{Lifecycle, Node};
+use crate::basics::prelude::*;
 use crate::server::acme_client::ToAcme;
 use crate::server::message::{ToDriver, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
-use alloc::sync::Arc;
 
 impl Node {
     /// Changes the configuration, and sends the new snapshot to all parts of the node.

@@ -5,6 +5,7 @@ use super::Node;
 use super::tenant_quotas::TenantQuotas;
 use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling, Usage};
 use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
@@ -12,9 +13,6 @@ use crate::interface::host::Action;
 use crate::routing::{Place, RouteChange, RouteKey, Routes};
 use crate::server::message::{Message, ToWorker};
 use crate::server::settings::Settings;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The quota usage of all workers of a node.

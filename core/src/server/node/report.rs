@@ -2,6 +2,7 @@
 
 use super::{Clocks, Lifecycle, Node};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::varint::wide;
 use crate::cluster::gossip::{NOTE_PROGRAM, State, View};
 use crate::proxy::traffic::{Counts, Store};
@@ -12,9 +13,6 @@ use crate::server::status::{
     EndpointReport, EndpointRow, GossipNumbers, Listing, NODES_NAMED, NodePart, NodeRow, Numbers,
     PLACES_SHOWN, Paging, PlaceRow, Query, listing,
 };
-use alloc::boxed::Box;
-use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
 
 impl Node {
     /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond

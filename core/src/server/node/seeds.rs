@@ -3,13 +3,11 @@
 
 use crate::basics::backoff::Backoff;
 use crate::basics::id::AskId;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::Fault;
 use crate::interface::note::{Missing, Note};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

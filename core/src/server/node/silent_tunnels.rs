@@ -1,9 +1,9 @@
 //! Detection of half-open tunnels, whose agent is gone although the socket reports no error.
 
 use super::Node;
+use crate::basics::prelude::*;
 use crate::routing::{Place, RouteKey};
 use crate::server::message::ToWorker;
-use alloc::vec::Vec;
 
 impl Node {
     /// Marks an endpoint's other local tunnels as suspect when it gets a new tunnel. Returns

@@ -2,11 +2,11 @@
 //! (`spec/credentials.md`).
 
 use crate::access::quotas::{Claim, Exceeded, Owner, Quota};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::cluster::management::TenantLimits;
 use crate::routing::{Place, RouteChange, RouteKey, Routes};
-use alloc::string::String;
 
 /// The routes and the admitted tunnels, counted by owner.
 ///

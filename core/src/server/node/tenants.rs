@@ -3,13 +3,12 @@
 
 use super::Node;
 use crate::basics::machine::Machine as _;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::{Deletion, Input};
 use crate::cluster::management::{Registry, TenantState};
 use crate::proxy::answer;
 use crate::server::admin::{Request, Response};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 
 impl Node {
     /// Handles a request from a worker, unless it exceeds its tenant's rate limit.

@@ -2,6 +2,7 @@
 
 use super::Node;
 use super::peer_request::Purpose;
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, State};
@@ -9,7 +10,6 @@ use crate::cluster::management::usage;
 use crate::cluster::records::{Kind, Push, Record};
 use crate::interface::event::Event;
 use crate::proxy::traffic::{Batch, Totals};
-use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::SocketAddr;
 use core::time::Duration;

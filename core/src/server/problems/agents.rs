@@ -1,12 +1,12 @@
 //! The problems of agents.
 
 use super::list::List;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::api::history::{Agent, Page, Unattributed};
 use crate::cluster::api::problems::{Affected, Problem};
 use crate::cluster::history::view::{AgentFilter, View, Window};
 use alloc::collections::BTreeSet;
-use alloc::string::ToString as _;
 use core::time::Duration;
 
 /// Adds the addresses of recently refused connections that belong to no endpoint.

@@ -1,12 +1,10 @@
 //! The problems of nodes that would decide differently on the same request.
 
 use super::list::List;
+use crate::basics::prelude::*;
 use crate::cluster::api::problems::{Affected, Problem};
 use crate::server::node::Node;
 use alloc::collections::BTreeMap;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// The digest of what each configuration key has loaded on one node. Digests depend on secrets, so
 /// only other nodes may receive them.

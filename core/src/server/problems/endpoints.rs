@@ -1,6 +1,7 @@
 //! The problems of endpoints, from the history and the traffic.
 
 use super::list::List;
+use crate::basics::prelude::*;
 use crate::cluster::api::problems::{Affected, Problem};
 use crate::cluster::history::view::Loss;
 use crate::proxy::traffic::{Diagnosis, State};
@@ -9,8 +10,6 @@ use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use crate::server::traffic::Part;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.

@@ -1,8 +1,7 @@
 //! Builds the list of problems.
 
+use crate::basics::prelude::*;
 use crate::cluster::api::problems::{Affected, Problem};
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// The problems found so far. Equal problems share an entry, so that a common one hides no other.
 pub(super) struct List {

@@ -1,6 +1,7 @@
 //! The problems of nodes and their certificates.
 
 use super::list::List;
+use crate::basics::prelude::*;
 use crate::cluster::api::problems::{Affected, Problem};
 use crate::cluster::gossip::{self, State, View};
 use crate::server::certificates::Row;
@@ -8,8 +9,6 @@ use crate::server::cluster_query::Context;
 use crate::server::cluster_query::overview::{Certificate, Health};
 use crate::server::node::Node;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
 use serde::{Deserialize, Serialize};
 
 /// An automatic certificate whose last order failed.

@@ -11,6 +11,7 @@ use super::admit::Admitted;
 use super::settings::Settings;
 use crate::access::quotas::Quota;
 use crate::basics::id::{Boot, ConnId};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::event::Shortcut;
@@ -20,7 +21,6 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutField;
 use crate::routing::{Place, RouteKey};
-use alloc::boxed::Box;
 use core::time::Duration;
 
 /// A request from a connection to its worker.

@@ -5,14 +5,12 @@ use crate::basics::id::ConnId;
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::Event;
 use crate::protocols::tunnel::shortcut::ShortcutField;
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent};
 use crate::server::connection::{Action, Connection, Role, Step};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 

@@ -3,11 +3,10 @@
 use super::{Page, Written};
 use crate::access::auth::Revocation;
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::interface::host::Port;
 use crate::routing::{AgentState, EndpointId, RouteKey};
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 /// The control plane's additions to the result of a query.

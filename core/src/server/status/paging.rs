@@ -1,7 +1,6 @@
 //! Cursor-based pagination for the lists of the status API.
 
-use alloc::string::String;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// The pagination parameters of a list query.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -58,7 +57,6 @@ pub(in crate::server) fn listing<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use alloc::string::ToString as _;
 
     #[test]
     fn last_page_has_no_next_cursor() {

@@ -7,6 +7,7 @@ use super::{
 };
 use crate::access::auth::RevokedName;
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::routing::{RouteKey, TenantFilter};
 use crate::server::admin::Response;
@@ -14,11 +15,7 @@ use crate::server::node::Node;
 use crate::server::node::revocations::Edit;
 use crate::server::tally::{LinkState, Tally};
 use crate::server::worker::Worker;
-use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// A query to one node, and the parts received so far.
 #[derive(Clone, Debug)]

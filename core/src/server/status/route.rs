@@ -2,9 +2,8 @@
 
 use super::{Paging, Query};
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::routing::RouteKey;
-use alloc::format;
-use alloc::string::String;
 
 /// Parses the `after` cursor of the tunnel list: endpoint, worker and connection number.
 pub(in crate::server) fn tunnel_key(after: &str) -> Option<(RouteKey, WorkerId, u64)> {

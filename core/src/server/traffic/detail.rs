@@ -3,13 +3,13 @@
 use super::json::Writer;
 use super::part::Part;
 use super::{choice, window};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::STEPS;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use alloc::format;
 use serde::Serialize;
 
 /// The query for one endpoint.

@@ -1,12 +1,12 @@
 //! Builds the JSON objects that the traffic queries share.
 
 use super::part::{Part, count_upstreams};
+use crate::basics::prelude::*;
 use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
 use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, Sparse};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// Builds the objects of one response.

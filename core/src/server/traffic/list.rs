@@ -3,13 +3,12 @@
 use super::json::Writer;
 use super::part::{Part, Ranked, Ranking, capacity, matches};
 use super::{by_name, choice, page, window};
+use crate::basics::prelude::*;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{Rank, State};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::ops::RangeInclusive;
 use serde::Serialize;

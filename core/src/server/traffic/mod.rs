@@ -14,10 +14,10 @@ pub(super) use requests::{Explain, Failures};
 pub(super) use summary::Summary;
 
 use super::cluster_query::{Parameters, Refusal};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::proxy::traffic::{STEP_SECONDS, STEPS};
 use crate::routing::RouteKey;
-use alloc::format;
 use core::cmp::Ordering;
 
 /// Takes the `window` parameter, and returns it as a number of steps.

@@ -1,14 +1,13 @@
 //! A node's part of a traffic query, and the ranking of the merged parts.
 
 use super::{WINDOW_DEFAULT_SECONDS, by_name, page};
+use crate::basics::prelude::*;
 use crate::basics::varint::{narrow, wide};
 use crate::proxy::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, State};
 use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use alloc::collections::BTreeMap;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::time::Duration;
 use serde::{Deserialize, Serialize};

@@ -2,6 +2,7 @@
 
 use super::json::millis;
 use super::page;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::narrow;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
@@ -9,9 +10,6 @@ use crate::proxy::traffic::{Attempt, Trace};
 use crate::routing::{EndpointId, Place, Protocol};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use serde::Serialize;
 
 /// The query for the latest traces of one endpoint, or of all.

@@ -3,13 +3,13 @@
 use super::json::{Writer, millis};
 use super::part::{Part, Ranked, Ranking, capacity};
 use super::{page, window};
+use crate::basics::prelude::*;
 use crate::basics::varint::narrow;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{Rank, State};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
 use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
 use serde::Serialize;
 
 /// The query for the cluster's traffic.

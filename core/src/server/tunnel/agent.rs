@@ -13,6 +13,7 @@ use crate::access::auth::{Revocation, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::{Boot, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
@@ -31,11 +32,6 @@ use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
 use crate::server::message::{CallId, Declaration};
 use crate::server::status::{ShortcutKind, TunnelRow};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::string::ToString as _;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 
 /// The server side of an agent's connection.

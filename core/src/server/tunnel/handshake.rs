@@ -8,6 +8,7 @@
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
@@ -21,8 +22,6 @@ use crate::protocols::tunnel::{self, stage::Handshake};
 use crate::proxy::answer::Reply;
 use crate::server::admit::PeerQuery;
 use crate::server::connection::Inactivity;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use bytes::{Bytes, BytesMut};
 
 /// An accepted connection that has not been upgraded to a tunnel.

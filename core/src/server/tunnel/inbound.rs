@@ -5,6 +5,7 @@ use super::handshake::{self, ServerHandshake};
 use super::held_resets::{HeldResets, Sender};
 use crate::basics::id::{Boot, ConnId, StreamId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::stream_map::StreamMap;
@@ -25,10 +26,6 @@ use crate::server::admit::{self, Admission, PeerQuery};
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::shortcuts::{self, AGENT_ADDRESS};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::string::String;
-use alloc::vec::Vec;
 use bytes::Bytes;
 use core::net::SocketAddr;
 

@@ -5,6 +5,7 @@ use super::LINK_PATH;
 use super::streams::{Streams, decline};
 use crate::basics::id::Boot;
 use crate::basics::machine::{Machine as _, next_action};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
@@ -19,11 +20,6 @@ use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::CallId;
 use crate::server::settings::Settings;
 use crate::server::shortcuts;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::format;
-use alloc::string::String;
-use alloc::sync::Arc;
 use core::net::SocketAddr;
 
 /// A link from this worker to another node.

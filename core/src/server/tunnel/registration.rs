@@ -2,6 +2,7 @@
 
 use crate::access::auth::Token;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
 use crate::interface::note::Note;
@@ -12,8 +13,6 @@ use crate::protocols::rpc;
 use crate::routing::{AgentState, RouteKey};
 use crate::server::access::Lease;
 use crate::server::admit::AgentOrigin;
-use alloc::boxed::Box;
-use alloc::string::ToString as _;
 use core::net::SocketAddr;
 use core::time::Duration;
 

@@ -1,6 +1,7 @@
 //! Maps outgoing calls to the streams of one tunnel, and queues calls that wait for a free stream.
 
 use crate::basics::id::StreamId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::splitmix64;
 use crate::basics::stream_map::StreamMap;
@@ -12,7 +13,6 @@ use crate::protocols::rpc::{self, Reset, Word};
 use crate::protocols::tunnel;
 use crate::server::admit::Admission;
 use crate::server::message::CallId;
-use alloc::collections::VecDeque;
 use core::time::Duration;
 use hashbrown::HashTable;
 

@@ -3,6 +3,7 @@
 
 use super::Worker;
 use crate::basics::id::{AskId, ConnId, WorkerId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::answer::{self, Reply};
@@ -12,9 +13,6 @@ use crate::server::check::Decision;
 use crate::server::cluster_query::Context;
 use crate::server::message::ToNode;
 use crate::server::status::{Paging, Query, ShortcutKind, TunnelRow, WorkerPart, tunnel_key};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::net::Ipv4Addr;
 use core::ops::Bound;

@@ -4,6 +4,7 @@ use super::Worker;
 use super::connections::{Kind, QuotaState};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::id::{Boot, ConnId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc;
@@ -13,9 +14,7 @@ use crate::server::admit::Admitted;
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 
 impl Worker {
     /// Converts a client connection into an agent connection after a registration on the proxy

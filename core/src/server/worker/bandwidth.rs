@@ -2,10 +2,10 @@
 
 use super::{Lifecycle, Worker};
 use crate::basics::id::WorkerId;
+use crate::basics::prelude::*;
 use crate::protocols::rpc::Word;
 use crate::server::bandwidth::Context;
 use crate::server::message::{CallId, ToWorker};
-use alloc::sync::Arc;
 
 impl Worker {
     /// Delivers a callee's event now, or when its tenant's bandwidth allows.

@@ -6,6 +6,7 @@ use super::pings::Pings;
 use crate::access::auth::RevokedName;
 use crate::basics::id::ConnId;
 use crate::basics::outbox::unpin;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{narrow, wide};
@@ -18,8 +19,6 @@ use crate::routing::{
 use crate::server::check::Decision;
 use crate::server::connection::{Connection, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
-use alloc::boxed::Box;
-use alloc::vec::Vec;
 
 impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count

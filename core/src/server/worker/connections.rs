@@ -1,6 +1,7 @@
 //! A worker's table of connections, with the queues of those that must be polled.
 
 use crate::basics::id::{ConnId, ConnMap};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::interface::host::{self, Interest};
@@ -12,9 +13,6 @@ use crate::server::snapshot::Snapshot;
 use crate::server::tunnel::agent::AgentConnection;
 use crate::server::tunnel::inbound::InboundLink;
 use crate::server::tunnel::outbound::OutboundLink;
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::sync::Arc;
 use core::ops::{Deref, DerefMut};
 
 /// The connections of a worker, by ID.

@@ -3,13 +3,13 @@
 use super::Worker;
 use super::connections::Entry;
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::interface::host::{Action, Port};
 use crate::server::connection::{Role, Step};
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
-use alloc::vec::Vec;
 
 /// The shutdown state of a worker.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

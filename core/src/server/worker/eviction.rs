@@ -3,10 +3,10 @@
 
 use super::connections::Entry;
 use crate::basics::id::{ConnId, ConnMap};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::server::connection::Inactivity;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// A cached ranking of the best connections to evict.

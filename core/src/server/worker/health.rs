@@ -5,6 +5,7 @@
 
 use super::outcome::{End, Outcome, PATIENCE_MIN, Stage};
 use crate::basics::id::{Boot, ConnId};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::protocols::http1::rules;
@@ -16,9 +17,6 @@ use crate::routing::{
     Upstream, Verdict,
 };
 use crate::server::message::{CallId, PendingCall};
-use alloc::boxed::Box;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// A worker's view of the health of its targets.

@@ -6,6 +6,7 @@ use crate::access::auth::principal::Principal;
 use crate::access::auth::{EndpointPattern, Grant, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -19,8 +20,6 @@ use crate::routing::{EndpointId, Place};
 use crate::server::admit::Admitted;
 use crate::server::connection::Action;
 use crate::server::message::ToNode;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
 

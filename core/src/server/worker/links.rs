@@ -5,6 +5,7 @@ use super::Worker;
 use super::connections::{Entry, Kind};
 use crate::basics::id::{Boot, ConnId};
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
@@ -17,10 +18,6 @@ use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
 use crate::server::message::{CallId, ToNode};
 use crate::server::tally::LinkState;
 use crate::server::tunnel::outbound::OutboundLink;
-use alloc::boxed::Box;
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::net::SocketAddr;
 use core::time::Duration;
 

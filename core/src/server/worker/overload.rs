@@ -3,11 +3,11 @@
 
 use super::Worker;
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
-use alloc::vec::Vec;
 
 impl Worker {
     /// Sheds clients that have been active since the given time. If there are none, requests the

@@ -6,6 +6,7 @@ use super::connections::QuotaState;
 use crate::access::auth::RevokedName;
 use crate::access::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Action, Port};
 use crate::interface::note::Note;
@@ -13,7 +14,6 @@ use crate::routing::RouteKey;
 use crate::server::admit::RESERVE;
 use crate::server::check::{Decision, TENANT_RATE};
 use crate::server::message::ToNode;
-use alloc::vec::Vec;
 use core::net::IpAddr;
 
 impl Worker {

@@ -1,13 +1,13 @@
 //! Log throttling for refusals, so that unauthenticated peers cannot flood the log.
 
 use crate::access::quotas::Quota;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::interface::note::Note;
-use alloc::string::String;
 use core::time::Duration;
 
 /// The log throttles for refusals: one per port and reason, per endpoint rule and reason, and per

@@ -4,6 +4,7 @@ use super::Worker;
 use super::connections::{Entry, Kind};
 use super::health::Ranking;
 use crate::basics::id::{Boot, ConnId};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::event::{self, Shortcut};
 use crate::interface::host::Event;
@@ -16,11 +17,6 @@ use crate::server::admit::Admitted;
 use crate::server::connection::{Connection as _, Role};
 use crate::server::message::{PendingCall, ToNode, ToWorker};
 use crate::server::shortcuts::{AGENT_ADDRESS, Action, splice::SpliceHalf};
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::string::ToString as _;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 impl Worker {
     /// Performs a request of the connection `conn`.

@@ -1,14 +1,13 @@
 //! Applies new snapshots. The cost of a change to managed objects depends only on that change.
 
 use super::Worker;
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::routing::{EndpointId, RouteKey};
 use crate::server::message::{Enforced, ToNode};
 use crate::server::snapshot::Snapshot;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 impl Worker {

@@ -22,8 +22,8 @@
 use super::Op;
 use super::replica::{Gap, Page, Replica};
 use super::ring::RingLimits;
+use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use alloc::vec::Vec;
 use thiserror::Error;
 
 /// A snapshot transfer of one writer's state from one peer.

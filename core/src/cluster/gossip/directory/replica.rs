@@ -2,10 +2,10 @@
 
 use super::ring::{Ring, RingLimits};
 use super::{Op, wire_bytes};
+use crate::basics::prelude::*;
 use crate::routing::EndpointId;
 use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
-use alloc::vec::Vec;
 use core::ops::Bound;
 use thiserror::Error;
 

@@ -1,7 +1,7 @@
 //! A ring buffer of the most recent entries (ops) of an endpoint log.
 
 use super::Op;
-use alloc::collections::VecDeque;
+use crate::basics::prelude::*;
 use core::iter::Zip;
 use core::ops::RangeInclusive;
 

@@ -1,15 +1,13 @@
 //! The connected agents of the whole cluster.
 
 use super::{Page, View, api, contains, non_empty};
+use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::history::entry::{Agent, Kind, TokenTimes};
 use crate::cluster::history::summary::OpenEntry;
 use crate::cluster::history::{Millis, millis};
 use crate::routing::{AgentState, EndpointId};
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::time::Duration;
 use data_encoding::HEXLOWER;
 use ipnet::IpNet;

@@ -3,15 +3,13 @@
 use super::lifetime::{Lifetime, Period, SIMULTANEOUS};
 use super::{Item, Page, Who, Window, api};
 use super::{View, timeline};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::entry::{Entry, Kind};
 use crate::cluster::history::log::Log;
 use crate::cluster::history::nodes::Nodes;
 use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use core::fmt::Write as _;
 
 impl View<'_> {

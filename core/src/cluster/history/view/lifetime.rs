@@ -1,11 +1,11 @@
 //! Combines the entries of all nodes into the periods of each agent.
 
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::cluster::history::entry::{Entry, Kind};
 use crate::cluster::history::log::Log;
 use crate::cluster::history::nodes::Nodes;
 use crate::cluster::history::{Cause, Millis};
-use alloc::vec::Vec;
 
 /// The latest occurrence of an entry.
 #[derive(Clone, Copy)]

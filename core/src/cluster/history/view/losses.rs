@@ -1,10 +1,10 @@
 //! The endpoints that went offline unintentionally. This view decodes no history.
 
 use super::{View, Window};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// An offline endpoint whose last agent did not shut down cleanly, or has since been refused.

@@ -4,10 +4,10 @@ use super::endpoint::refusals;
 use super::lifetime::Lifetime;
 use super::unattributed::Suspects;
 use super::{Page, View, Who, Window, api, contains};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use alloc::string::String;
 
 /// Selects offline endpoints.
 #[derive(Clone, Default, Debug)]

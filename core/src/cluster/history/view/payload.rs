@@ -1,5 +1,6 @@
 //! The request body of the webhook.
 
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::cluster::api::history::Who;
 use crate::cluster::history::entry::Kind;
@@ -8,8 +9,6 @@ use crate::cluster::history::nodes::Nodes;
 use crate::cluster::history::notice::Notice;
 use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use alloc::format;
-use alloc::string::String;
 use serde::Serialize;
 
 #[derive(Serialize)]

@@ -1,11 +1,11 @@
 //! The availability of an endpoint over time.
 
 use super::lifetime::Lifetime;
+use crate::basics::prelude::*;
 use crate::cluster::api::history::State;
 use crate::cluster::history::entry::Kind;
 use crate::cluster::history::log::Log;
 use crate::cluster::history::{Cause, Millis};
-use alloc::vec::Vec;
 
 type Segment = crate::cluster::api::history::Segment<Cause>;
 

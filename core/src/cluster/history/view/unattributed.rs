@@ -2,6 +2,7 @@
 
 use super::lifetime::{Lifetime, Period};
 use super::{Item, Page, View, Who, Window, api, non_empty};
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
 use crate::cluster::history::cause::alert_name;
@@ -9,8 +10,6 @@ use crate::cluster::history::strangers::{RETENTION, Series, Stranger};
 use crate::cluster::history::summary::Summary;
 use crate::routing::EndpointId;
 use alloc::collections::{BTreeMap, BTreeSet, btree_map};
-use alloc::string::{String, ToString as _};
-use alloc::vec::Vec;
 use core::net::IpAddr;
 
 type Row = api::Unattributed<Cause>;

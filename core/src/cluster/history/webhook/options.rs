@@ -1,11 +1,11 @@
 //! The settings that select and format the webhook's events.
 
 use crate::access::auth::EndpointPattern;
+use crate::basics::prelude::*;
 use crate::cluster::history::entry::Kind;
 use crate::cluster::history::log::Log;
 use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 /// The settings of the webhook.

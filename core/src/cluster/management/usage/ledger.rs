@@ -1,6 +1,7 @@
 //! Collects a node's usage, and writes it to the records at a bounded rate.
 
 use super::{Page, RETENTION_MONTHS, prefix};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
@@ -8,8 +9,6 @@ use crate::basics::wall::Wall;
 use crate::cluster::management::{Registry, epoch};
 use crate::cluster::records::{self, Kind, WriteError};
 use crate::proxy::traffic::{Batch, Totals};
-use alloc::format;
-use alloc::string::String;
 use core::time::Duration;
 
 /// The usage that a node has counted but not written yet.

@@ -7,13 +7,11 @@ pub(crate) use ledger::Ledger;
 pub(super) use page::reconcile;
 
 use super::{Registry, epoch};
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::wall::Wall;
 use crate::cluster::records::{self, Kind, Record};
 use crate::proxy::traffic::Totals;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 use page::Page;
 
 /// Returns a tenant's usage by date (`YYYY-MM-DD`), between two inclusive bounds.

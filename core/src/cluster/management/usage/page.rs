@@ -1,10 +1,10 @@
 //! The value of a usage record: a part of one tenant's counters for one month.
 
+use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{self, Cursor};
 use crate::cluster::records::Record;
 use crate::proxy::traffic::Totals;
-use alloc::vec::Vec;
 
 /// A grow-only counter (G-Counter) for each day.
 ///

@@ -1,10 +1,10 @@
 //! Completion, errors and timeouts for the HTTP/1 client.
 
 use super::{Action, Machine};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::http1::connection::{Activity, Reading, Timer, Writing};
 use crate::protocols::http1::defect::{Cause, Defect};
-use alloc::boxed::Box;
 
 impl Machine {
     /// Ends the exchange if the response is complete. The connection becomes idle if the request

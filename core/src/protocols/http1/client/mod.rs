@@ -16,12 +16,10 @@ use super::connection::{Activity, Connection, Reading};
 use super::defect::Defect;
 use crate::basics::limits::Limits;
 use crate::basics::outbox::{Outbox, unpin};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
-use alloc::boxed::Box;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use http::Method;
 

@@ -15,12 +15,12 @@ use super::connection::{Activity, Connection, Reading, Timer, Writing};
 use super::head::HeadProgress;
 use crate::basics::limits::Limits;
 use crate::basics::outbox::{Outbox, unpin};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::socket::Event;
-use alloc::sync::Arc;
 use bytes::BytesMut;
 use http::{Method, Version};
 

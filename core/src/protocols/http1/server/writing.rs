@@ -1,13 +1,13 @@
 //! Writing responses to an HTTP/1 client.
 
 use super::Machine;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::body::{Encoder, LengthMismatch};
 use crate::protocols::http1::connection::{Reading, Timer, Writing};
 use crate::protocols::http1::framing::{self, Body};
 use crate::protocols::http1::{head, rules};
-use alloc::format;
 use http::{StatusCode, Version};
 
 impl Machine {

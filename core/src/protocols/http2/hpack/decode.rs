@@ -2,7 +2,7 @@
 
 use super::table::Table;
 use super::{Malformed, TABLE_BYTES, huffman};
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// The HPACK decoder of one connection.
 #[derive(Default, Debug)]

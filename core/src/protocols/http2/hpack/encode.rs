@@ -2,7 +2,7 @@
 
 use super::table::{ENTRY_BYTES, Found, Table};
 use super::{TABLE_BYTES, huffman};
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// The HPACK encoder of one connection.
 #[derive(Default, Debug)]

@@ -5,7 +5,7 @@
 //! time.
 
 use super::Malformed;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// Decodes the Huffman-coded `bits` and appends the result to `out`.
 pub(super) fn decode(bits: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {

@@ -1,8 +1,7 @@
 //! The HPACK static and dynamic tables (RFC 7541, section 2.3).
 
 use super::TABLE_BYTES;
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
+use crate::basics::prelude::*;
 
 /// The dynamic table, with the newest entry first.
 ///

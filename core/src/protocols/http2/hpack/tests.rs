@@ -2,9 +2,8 @@
 
 use super::table::{Found, Table};
 use super::{Decoder, Encoder, Malformed, TABLE_BYTES, huffman};
+use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
-use alloc::string::String;
-use alloc::vec::Vec;
 use data_encoding::HEXLOWER_PERMISSIVE;
 
 type List = Vec<(String, String)>;

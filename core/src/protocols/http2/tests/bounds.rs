@@ -2,11 +2,10 @@
 
 use super::kit::{GET, POST, Rig, goaway, reset, wire};
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::http2::frame::{Code, END_HEADERS, Kind};
 use crate::protocols::http2::server::{Action, Input};
-use alloc::vec;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 #[test]

@@ -3,15 +3,13 @@
 use super::kit::{Frame, List, fields, request, wire};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::http2::PREFACE;
 use crate::protocols::http2::client::{Action, Input, Machine};
 use crate::protocols::http2::frame::{ACK, Code, END_STREAM, HEAD_BYTES, Head, Kind, number};
 use crate::protocols::http2::hpack::{Decoder, Encoder};
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 

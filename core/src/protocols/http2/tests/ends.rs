@@ -2,12 +2,11 @@
 
 use super::kit::{GET, List, POST, Rig, goaway, reset};
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::http2::ending::SHUTDOWN_PING;
 use crate::protocols::http2::frame::{ACK, Code, END_STREAM, Kind, number};
 use crate::protocols::http2::server::{Action, Input};
-use alloc::vec;
-use alloc::vec::Vec;
 use core::time::Duration;
 
 #[test]

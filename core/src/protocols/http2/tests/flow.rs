@@ -2,10 +2,9 @@
 
 use super::kit::{GET, POST, Rig, goaway, reset};
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::protocols::http2::frame::{Code, Kind, number};
 use crate::protocols::http2::server::{Action, Input};
-use alloc::vec;
-use alloc::vec::Vec;
 
 /// Returns the stream and increment of each `WINDOW_UPDATE` that the server has sent.
 fn windows(rig: &mut Rig) -> Vec<(u32, u32)> {

@@ -3,6 +3,7 @@
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
@@ -10,9 +11,6 @@ use crate::protocols::http2::StreamId;
 use crate::protocols::http2::frame::{self, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind};
 use crate::protocols::http2::hpack::{Decoder, Encoder};
 use crate::protocols::http2::server::{Action, Input, Machine};
-use alloc::string::String;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::time::Duration;
 use http::{Method, StatusCode};

@@ -2,12 +2,11 @@
 
 use super::kit::{GET, List, POST, Rig, fields, goaway, reset};
 use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::wall::Wall;
 use crate::protocols::http2::frame::{Code, END_STREAM, Kind};
 use crate::protocols::http2::server::{Action, Input};
-use alloc::vec;
-use alloc::vec::Vec;
 use http::{Method, Version};
 
 fn request(rig: &mut Rig) -> crate::protocols::http1::server::Request {

@@ -4,6 +4,7 @@
 use super::registration::Registration;
 use super::{Exchange, login};
 use crate::access::endpoints::{Rule, basic_challenge};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::protocols::head::{Fields, RequestHead};
@@ -16,7 +17,6 @@ use crate::server::client::Client;
 use crate::server::connection::Action;
 use crate::server::login::Error;
 use crate::server::login::flow::Outcome;
-use alloc::boxed::Box;
 use core::net::IpAddr;
 use http::{Method, Version};
 

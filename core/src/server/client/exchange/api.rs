@@ -3,6 +3,7 @@
 use super::admission::{OwnRequest, Suspended};
 use super::{Exchange, Reuse};
 use crate::access::quotas::Owner;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::protocols::head::RequestHead;
@@ -14,7 +15,6 @@ use crate::server::admin::{Intake, Next};
 use crate::server::check::{Check, Decision};
 use crate::server::client::Client;
 use crate::server::connection::Action;
-use alloc::boxed::Box;
 use http::Method;
 
 impl Client {

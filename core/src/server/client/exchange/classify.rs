@@ -2,6 +2,7 @@
 
 use super::admission::{Candidate, Form, OwnRequest};
 use super::{Exchange, Page, tcp};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
@@ -11,8 +12,6 @@ use crate::routing::RouteKey;
 use crate::server::admit::{self, Refusal};
 use crate::server::client::vary::Vary;
 use crate::server::client::{Client, forward, max_forwards, redirect};
-use alloc::boxed::Box;
-use alloc::string::String;
 use http::Method;
 
 /// Whether a connection can be reused after a request.

@@ -2,6 +2,7 @@
 //! (`spec/errors.md`).
 
 use super::Exchange;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::note::Note;
 use crate::protocols::head::{Fields, ResponseHead};
@@ -14,8 +15,6 @@ use crate::routing::EndpointId;
 use crate::server::admit::Refusal;
 use crate::server::client::Client;
 use crate::server::connection::Action;
-use alloc::format;
-use alloc::string::String;
 use core::fmt::Display;
 
 /// Whether an error response to a request other than a gRPC call is an HTML page.

@@ -4,6 +4,7 @@ use super::Exchange;
 use super::admission::{Awaited, Halt, Suspended};
 use crate::access::auth::Revocation;
 use crate::access::login::{AllowList, cookie, wire};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
@@ -15,10 +16,6 @@ use crate::server::client::Client;
 use crate::server::login::Error;
 use crate::server::login::flow::{LOGIN_PATH, Outcome};
 use crate::server::login::session::{AgentGroups, Session};
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::string::ToString as _;
-use alloc::sync::Arc;
 use http::StatusCode;
 
 /// The login of the request in flight.

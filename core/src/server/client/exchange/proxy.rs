@@ -4,6 +4,7 @@ use super::admission::{Candidate, Form};
 use super::{Exchange, InFlight};
 use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::basics::machine::next_action;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
@@ -17,7 +18,6 @@ use crate::server::client::Client;
 use crate::server::client::forward::{self, RequestContext};
 use crate::server::connection::Action;
 use crate::server::message::PendingCall;
-use alloc::boxed::Box;
 use bytes::BytesMut;
 use http::Version;
 

@@ -4,6 +4,7 @@ use super::Exchange;
 use super::admission::{OwnRequest, Suspended};
 use crate::access::auth::Token;
 use crate::access::quotas::Owner;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::protocols::http1::server::Request;
@@ -13,7 +14,6 @@ use crate::server::admit::Admitted;
 use crate::server::admit::Refusal;
 use crate::server::client::Client;
 use crate::server::connection::Action;
-use alloc::boxed::Box;
 
 /// A valid registration whose token has not been checked yet.
 #[derive(Debug)]

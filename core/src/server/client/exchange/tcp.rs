@@ -2,6 +2,7 @@
 
 use super::Exchange;
 use super::admission::{Candidate, Form};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::resume::handshake::Request;
 use crate::protocols::rpc::Word;
@@ -10,7 +11,6 @@ use crate::proxy::call::Record;
 use crate::routing::{EndpointId, RouteKey};
 use crate::server::admit::TcpRequest;
 use crate::server::client::{Client, forward};
-use alloc::boxed::Box;
 use http::Method;
 
 impl Exchange {

@@ -4,13 +4,13 @@ use super::Exchange;
 use super::admission::{Awaited, Halt};
 use crate::access::auth::{Revocation, RevokedName, Token};
 use crate::access::quotas::{Owner, Quota};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
 use crate::server::access::Access;
 use crate::server::check::Check;
 use crate::server::client::Client;
-use alloc::boxed::Box;
 
 /// A token that a request has presented, and its verification state.
 #[derive(Clone, Debug)]

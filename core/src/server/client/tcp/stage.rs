@@ -1,12 +1,12 @@
 //! The stages of a connection to a TCP endpoint, and the screening of health checks.
 
+use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::ConnectionInfo;
 use crate::protocols::head::ResponseHead;
 use crate::routing::EndpointId;
 use crate::server::admit::TcpRequest;
 use crate::server::client::Client;
-use alloc::boxed::Box;
 use core::time::Duration;
 
 #[derive(Debug)]

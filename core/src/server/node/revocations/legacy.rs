@@ -6,11 +6,11 @@
 
 use crate::access::auth::Revocation;
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::cluster::gossip::{self, NOTE_PROGRAM};
 use crate::routing::EndpointId;
 use crate::server::directory_entry::DirectoryEntry;
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec::Vec;
 
 /// The entries that this node publishes in its gossip directory.
 #[derive(Debug, Default)]

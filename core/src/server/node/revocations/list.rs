@@ -2,9 +2,9 @@
 
 use crate::access::auth::index::{Change, Index};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::basics::prelude::*;
 use crate::server::status::{Listing, Paging, listing};
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 use core::ops::Bound;
 
 /// The active and the expired revocations. Only the removal of an address scans the list.

@@ -10,6 +10,7 @@ pub(super) use requests::Requested;
 
 use crate::access::auth::index::{Change, Index, Update};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::cluster::records::{self, Kind, Record};
 use crate::interface::event::Event;
@@ -19,7 +20,6 @@ use crate::routing::EndpointId;
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::{Listing, Paging};
 use alloc::collections::{BTreeSet, VecDeque};
-use alloc::vec::Vec;
 use legacy::LegacyEntries;
 use list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
 

@@ -4,6 +4,7 @@ use super::Revocations;
 use super::legacy::older_nodes;
 use super::list::REVOCATIONS_MAX;
 use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, RevokedName};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::wall::Wall;
 use crate::cluster::management::Registry;
@@ -15,11 +16,7 @@ use crate::server::node::Node;
 use crate::server::node::confirmations::Outcome;
 use crate::server::status::details::{Details, Receipt};
 use crate::server::status::{Paging, Report, listing};
-use alloc::boxed::Box;
 use alloc::collections::BTreeSet;
-use alloc::format;
-use alloc::string::String;
-use alloc::vec::Vec;
 
 /// An operator's change to the revocations.
 #[derive(Clone, Debug)]

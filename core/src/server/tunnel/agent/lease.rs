@@ -2,14 +2,13 @@
 
 use super::{AgentConnection, Stage, Waiting};
 use crate::access::auth::{Revocation, Revoked, Token};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, TunnelChange};
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
 use crate::server::access::{Access, Due, Lease};
-use alloc::boxed::Box;
-use alloc::string::String;
 
 impl AgentConnection {
     /// Handles the result of verifying the token of a handshake, a replacement token, or the

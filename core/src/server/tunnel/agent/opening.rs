@@ -6,6 +6,7 @@ use super::{
 use crate::access::auth::Token;
 use crate::access::quotas::{Owner, Quota};
 use crate::basics::outbox::Outbox;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
@@ -22,11 +23,6 @@ use crate::server::check::Check;
 use crate::server::connection::Action;
 use crate::server::shortcuts;
 use crate::server::tunnel::handshake;
-use alloc::boxed::Box;
-use alloc::format;
-use alloc::string::ToString as _;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 

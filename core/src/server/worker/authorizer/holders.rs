@@ -3,12 +3,12 @@
 
 use crate::access::auth::{Grant, Revocation, Revoked, RevokedName};
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::cluster::management::{grants, owner};
 use crate::routing::EndpointId;
-use alloc::vec::Vec;
 
 /// The connections that hold verified tokens, by the names under which the tokens can be revoked.
 ///
@@ -144,7 +144,6 @@ const KEYS_MAX: usize = 16;
 mod tests {
     use super::*;
     use crate::basics::id::{ConnIds, Side};
-    use alloc::string::ToString as _;
 
     #[test]
     fn revocation_lookup_finds_only_matching_connections_and_memory_is_bounded() {

@@ -5,6 +5,7 @@ use super::{Authorizer, Context, Request};
 use crate::access::auth::index::Index;
 use crate::access::login::Identity;
 use crate::access::quotas::Owner;
+use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -16,8 +17,6 @@ use crate::server::login::{Error, Failure};
 use crate::server::message::ToDriver;
 use crate::server::shares::Shares;
 use crate::server::snapshot::Snapshot;
-use alloc::boxed::Box;
-use alloc::sync::Arc;
 use core::net::IpAddr;
 use core::time::Duration;
 

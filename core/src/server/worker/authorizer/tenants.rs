@@ -6,6 +6,7 @@ use crate::access::auth::index::CLOCK_SKEW;
 use crate::access::auth::principal::Principal;
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_set::SortedSet;
 use crate::cluster::history::Cause;
@@ -16,8 +17,6 @@ use crate::server::connection::Connection as _;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
 use alloc::collections::BTreeSet;
-use alloc::sync::Arc;
-use alloc::vec::Vec;
 
 impl Authorizer {
     /// Records that a connection has presented a valid token, at no cost per request.

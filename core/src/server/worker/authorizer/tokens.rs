@@ -3,13 +3,13 @@
 use crate::access::auth::{Grant, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::server::access::Access;
 use crate::server::shares::Shares;
-use alloc::vec::Vec;
 
 /// A worker's token cache and pending verifications.
 #[derive(Debug, Default)]
