@@ -212,10 +212,11 @@ fn denylist_file_is_reloaded_and_an_invalid_one_keeps_the_old_networks(on: &Runt
     let many: Vec<_> = (0..199_999_u32).map(|it| Ipv4Addr::from(it * 2).to_string()).collect();
     let many = many.join("\n");
     folder.write("banned", &many);
-    let rule = "- {endpoint: a, networks: 127.0.0.0/8, deny-networks-file: banned}\n";
+    let rule = "- {endpoint: '*', deny-networks-file: [banned]}\n- {endpoint: a, networks: 127.0.0.0/8}\n\
+                - {endpoint: b, networks: 10.0.0.0/8}\n";
     let mut server = Server::start(on, &["--proxy.endpoints-file", &folder.write("rules", rule)]);
     let mut client = server.client();
-    assert_eq!(ask(&mut client, ""), 502);
+    assert_eq!([ask(&mut client, ""), client.call("GET", "/", "b", "").status], [502, 403]);
     folder.write("banned", &format!("{many}\n127.0.0.0/24 ; loopback\n"));
     server.process.hang_up();
     until("403", || ask(&mut client, "") == 403);

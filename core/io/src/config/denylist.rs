@@ -5,10 +5,17 @@ use crate::sys::reload::{Reloaded, read};
 use ipnet::IpNet;
 use pico_core::internal::rules::{NetworkSet, network};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Loads a file with one network per line.
 pub(super) fn open(file: PathBuf) -> Result<Reloaded<NetworkSet>, String> {
-    Reloaded::from_file(file, |file: &Path| parse(&decode(&read(file)?)?))
+    let was_blank = AtomicBool::new(true);
+    Reloaded::from_file(file, move |file: &Path| {
+        let text = decode(&read(file)?)?;
+        // A file is briefly empty while a program rewrites it, so a second poll must confirm that.
+        let is_new = !was_blank.swap(text.is_empty(), Ordering::Relaxed);
+        if text.is_empty() && is_new { Err("is empty".into()) } else { parse(&text) }
+    })
 }
 
 fn parse(text: &str) -> Result<NetworkSet, String> {

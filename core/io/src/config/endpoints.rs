@@ -18,7 +18,7 @@ use pico_core::internal::rules::{
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_saphyr::Spanned;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -34,6 +34,8 @@ pub(crate) struct EndpointsFile {
 #[derive(Default, Debug)]
 struct Parsed {
     rules: Vec<Rule>,
+    /// The indexes of the rules that only deny networks.
+    bans: BTreeSet<usize>,
     hosts: Hosts,
     /// The users file of each rule that has one, by the rule's index.
     users_files: BTreeMap<usize, UsersPath>,
@@ -86,7 +88,7 @@ impl EndpointsFile {
         let is_exception =
             |it: &Rule| it.authentication == Authentication::Public && it.endpoint.is_single();
         let gaps =
-            parsed.rules.iter().filter(|it| !is_exception(it)).filter_map(|it| rules.gaps(it));
+            rules.file().iter().filter(|it| !is_exception(it)).filter_map(|it| rules.gaps(it));
         parsed.warnings.iter().cloned().chain(gaps).collect()
     }
 
@@ -165,7 +167,9 @@ impl Parsed {
                 rules[*index].deny_networks.push(list.get());
             }
         }
-        Rules::new(rules, self.hosts.clone())
+        let mut is_ban = (0..).map(|index| self.bans.contains(&index));
+        let (bans, rules) = rules.into_iter().partition(|_| is_ban.next() == Some(true));
+        Rules::new(rules, self.hosts.clone()).with_bans(bans)
     }
 }
 
@@ -197,7 +201,8 @@ impl<'de> Visitor<'de> for RawRule {
         while let Some(Spanned { value: name, referenced, defined }) =
             map.next_key::<Spanned<String>>()?
         {
-            let value = if name == "hosts" || Key::find(&name).and_then(Key::placeholder).is_some()
+            let value = if [DENY_FILE, "hosts"].contains(&&*name)
+                || Key::find(&name).and_then(Key::placeholder).is_some()
             {
                 map.next_value()?
             } else if rule_keys().any(|known| known == name) {
@@ -221,7 +226,7 @@ pub fn rule_keys() -> impl Iterator<Item = &'static str> + Clone {
 /// Parses `text`, the contents of `file`, or returns all errors with their line numbers.
 fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<String>> {
     let (mut parsed, mut index) = (Parsed::default(), PatternIndex::default());
-    let mut flaws = FileErrors::default();
+    let (mut flaws, mut patterns) = (FileErrors::default(), Vec::<EndpointPattern>::new());
     for Spanned { mut value, referenced, .. } in list::<RawRule>(text, FORM, &mut flaws) {
         let line = referenced.line();
         let Some(endpoint) = value.take_endpoint(line, &mut flaws) else { continue };
@@ -229,8 +234,10 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             // A rule with only `hosts` defines custom domains and does not affect access control.
             continue;
         }
-        if let Some(above) = index.first(endpoint.as_str()).and_then(|at| parsed.rules.get(at)) {
-            let above = above.endpoint.as_str();
+        let is_ban =
+            !value.0.is_empty() && value.0.keys().all(|key| key.starts_with("deny-networks"));
+        if let Some(above) = index.first(endpoint.as_str()).filter(|_| !is_ban) {
+            let above = patterns[above].as_str();
             let why = format!(
                 "this rule is unreachable: the earlier rule for {above} matches all of its \
                  endpoints; move this rule above that one"
@@ -241,9 +248,17 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
         let Some((rule, users)) = value.read(file, endpoint, requires_tokens, &mut flaws) else {
             continue;
         };
-        index.push(&rule.endpoint);
+        if is_ban {
+            parsed.bans.insert(parsed.rules.len());
+        } else {
+            index.push(&rule.endpoint);
+            patterns.push(rule.endpoint.clone());
+        }
         parsed.users_files.extend(users.map(|it| (parsed.rules.len(), it)));
         if let Some(given) = denylist {
+            if given.value.is_empty() {
+                flaws.add(line, format!("{DENY_FILE}: expected at least one file"));
+            }
             parse_each(DENY_FILE, given, &mut flaws, |named| parsed.add_denylist(file, named));
         }
         parsed.rules.push(rule);

@@ -29,10 +29,12 @@ pub fn rules_digest(all: &Rules) -> Option<String> {
             singles.insert(one);
         }
     }
+    singles.extend(all.bans.iter().map(|ban| rule_digest(ban, &mut lists) + " ban"));
     let wildcards = all.hosts.wildcards().map(|(name, id)| format!("*.{name} {id}"));
     let hosts: BTreeSet<_> =
         all.hosts.exact().map(|(name, id)| format!("{name} {id}")).chain(wildcards).collect();
-    (!all.file.is_empty()).then(|| digest(&json!([singles, patterns, hosts])))
+    (!all.file.is_empty() || !all.bans.is_empty())
+        .then(|| digest(&json!([singles, patterns, hosts])))
 }
 
 fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {

@@ -16,6 +16,8 @@ use ipnet::IpNet;
 pub struct Rules {
     pub(crate) file: Arc<[Rule]>,
     pub(crate) index: Arc<PatternIndex>,
+    /// The file's rules that only deny networks. They apply in addition to any other rule.
+    pub(super) bans: Arc<[Rule]>,
     managed: SharedMap<Rule>,
     has_passthrough: bool,
     pub(crate) hosts: Hosts,
@@ -30,6 +32,22 @@ impl Rules {
         }
         let has_passthrough = file.iter().any(|rule| rule.passthrough);
         Self { file: file.into(), index: index.into(), has_passthrough, hosts, ..Self::default() }
+    }
+
+    /// Returns the file's rules, without those that only deny networks.
+    pub fn file(&self) -> &[Rule] {
+        &self.file
+    }
+
+    /// Adds rules that only deny networks.
+    #[must_use]
+    pub fn with_bans(self, bans: Vec<Rule>) -> Self {
+        Self { bans: bans.into(), ..self }
+    }
+
+    /// Iterates over the rules that only deny networks, and that match `endpoint`.
+    pub(crate) fn bans(&self, endpoint: &EndpointId) -> impl Iterator<Item = &Rule> {
+        self.bans.iter().filter(|ban| ban.endpoint.fits(endpoint))
     }
 
     /// Returns the file's rules followed by the `managed` ones.
@@ -75,7 +93,11 @@ impl Rules {
         let lost =
             wider.restrictions().filter(|it| it.is_credential() || *it == Restriction::Networks);
         let mut lost: Vec<_> = lost.filter(|it| !is_kept(*it)).map(Restriction::name).collect();
-        let denies = |it: &IpNet| rule.deny_networks.iter().any(|own| own.contains(it.addr()));
+        let denies = |it: &IpNet| {
+            rule.deny_networks
+                .iter()
+                .any(|own| own.contains(it.addr()) && own.contains(it.broadcast()))
+        };
         let keeps = |set: &NetworkSet| {
             rule.deny_networks.contains(set) || set.networks().iter().all(denies)
         };

@@ -81,11 +81,12 @@ impl Admission {
     pub(in crate::server) fn check_network(
         &self,
         rule: Option<&Rule>,
+        endpoint: &EndpointId,
         head: &RequestHead,
         peer: IpAddr,
     ) -> Result<(), Refusal> {
-        let Some(rule) = rule else { return Ok(()) };
-        rule.check_client(self.settings.client(peer, &head.fields)).map_err(Refusal::ByRule)
+        let check = |rule: &Rule| rule.check_client(self.settings.client(peer, &head.fields));
+        self.snapshot.rules.bans(endpoint).chain(rule).try_for_each(check).map_err(Refusal::ByRule)
     }
 
     /// Returns whether a rule of the management API applies to the endpoint.

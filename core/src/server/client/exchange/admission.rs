@@ -111,7 +111,7 @@ impl Exchange {
         self.check_session(visit)?;
         admission.check_endpoint(endpoint, is_tcp)?;
         let rule = admission.snapshot.rules.of(endpoint);
-        admission.check_network(rule, head, client.peer.ip())?;
+        admission.check_network(rule, endpoint, head, client.peer.ip())?;
         login::check_own_path(visit)?;
         check_request(rule, head, is_tcp)?;
         self.check_credentials(client, rule, endpoint, head, is_tcp)
