@@ -232,6 +232,8 @@ fn revocation_that_evidently_misses_its_target_is_refused() {
         "subject=acme+",
         "subject=*@example.com",
         "subject=group:sales",
+        "subject=user:1234",
+        "subject=ann@example.com,bob@example.com",
         "subject=Ann+%3Cann@example.com%3E",
         "subject=mailto:ann@example.com",
         "subject=%E2%80%9Cann@example.com%E2%80%9D",

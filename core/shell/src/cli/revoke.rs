@@ -178,9 +178,6 @@ impl<'a> Target<'a> {
                 "no such file exists, so the argument was used as a token ID; check the path".into()
             }
             ("token", _) => format!("if you meant a user, run pico revoke subject {subject}"),
-            ("subject", _) if self.name.starts_with("user:") => {
-                "to revoke the user of an allow list, omit user:".into()
-            }
             ("subject", Some(_)) => {
                 format!(
                     "any browser sessions with this address have ended; if you meant the profile of \

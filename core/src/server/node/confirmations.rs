@@ -9,6 +9,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::cluster::gossip::{self, State};
 use crate::cluster::records::{self, Push, Record};
 use crate::routing::{Peer, PeerHealth};
 use crate::server::admin::{Request, RequestId};
@@ -110,9 +111,11 @@ impl Node {
         written: Vec<Record>,
     ) {
         let is_suspect = |peer: &Peer| peer.standing == PeerHealth::Suspect;
-        let mut peers = self.cluster.iter().flat_map(|cluster| cluster.peers.values());
-        let is_partial =
-            !self.join_failures().is_empty() || !written.is_empty() && peers.any(is_suspect);
+        // A node that has not left may be running beyond a partition.
+        let mut members = self.gossip().into_iter().flat_map(gossip::Machine::views);
+        let is_partial = !self.join_failures().is_empty()
+            || members.any(|it| matches!(it.member.state, State::Suspect | State::Dead));
+        drop(members);
         let now = self.clock.now();
         let mut change = Pending { outcome, goal: None, pushes: 0, is_partial, due: request.due };
         if let (Some(cluster), Some(management)) = (&mut self.cluster, &self.management)

@@ -45,7 +45,7 @@ impl Node {
         self.pump_records();
     }
 
-    fn oldest_version(&self) -> Option<[u32; 3]> {
+    pub(super) fn oldest_version(&self) -> Option<[u32; 3]> {
         let live = self.gossip()?.views().map(|view| view.member).filter(|it| it.state.is_live());
         let notes = live.flat_map(|member| &member.notes).filter(|note| note.0 == NOTE_PROGRAM);
         let parse = |text: &str| {

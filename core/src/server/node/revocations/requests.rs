@@ -123,6 +123,11 @@ impl Node {
                     );
                     return refusal(Reason::Internal, &why);
                 }
+                let is_address =
+                    revocation.of == Revoked::Subject && revocation.name.text().contains('@');
+                if is_address && self.oldest_version().is_some_and(|it| it < [0, 1, 4]) {
+                    receipt.warnings.push(EXACT_CASE.into());
+                }
                 let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
                 receipt.warnings.extend(worst.map(|it| it.describe() + "; synchronize the clocks"));
                 receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
@@ -192,8 +197,11 @@ impl Revocations {
 /// Returns advice if a revocation without an issuer evidently misses what it is meant to revoke.
 fn misspelling(Revocation { of, name, .. }: &Revocation, objects: &Registry) -> Option<String> {
     let text = Some(name.text()).filter(|_| of.has_issuer() && name.issuer().is_none())?;
-    if *of == Revoked::Subject && (text.starts_with("*@") || text.starts_with("group:")) {
-        return Some("an entry of an allow list is not a subject; change the list".into());
+    let is_entry = ["*@", "@", "group:", "user:"].iter().any(|start| text.starts_with(start));
+    if *of == Revoked::Subject
+        && (is_entry || text.split([',', ';', ' ']).filter(|it| it.contains('@')).count() > 1)
+    {
+        return Some("name one address or subject, without the syntax of an allow list".into());
     }
     let is_wrapper = |c: char| c.is_whitespace() || "\"'<>,;“”‘’\u{200b}\u{feff}".contains(c);
     let last = text.trim_end_matches(is_wrapper).rsplit(['<', ':']).next()?;
@@ -238,6 +246,8 @@ const ISSUERS_NAMED: usize = 8;
 
 const ISOLATED: &str = "this node cannot join the cluster, so the other nodes lack this change: \
     repeat it on one of them, and see pico status";
+const EXACT_CASE: &str = "nodes older than 0.1.4 compare addresses exactly: upgrade them, or also \
+    revoke the address in lowercase and as its provider spells it";
 const FULL: &str = "nothing was revoked, because the revocation list is full: remove entries with \
     pico revoke remove, or rotate the signing key";
 const NOT_REVOKED: &str =

@@ -52,8 +52,13 @@ impl Authorizer {
         if new.of != Revoked::Endpoint {
             self.tokens.clear_cache();
         }
+        // An open session predates a new revocation, even if a wrong clock has dated it later.
+        let (is_new, any_time) =
+            (u64::from(new.at) + 1 >= cx.unix(), Revocation { at: u32::MAX, ..new.clone() });
         for conn in self.holders.find(new) {
-            cx.with_connection(conn, |connection, now| connection.revoked(now, &extended));
+            let applied =
+                if is_new && self.holders.sessions.contains(&conn) { &any_time } else { &extended };
+            cx.with_connection(conn, |connection, now| connection.revoked(now, applied));
         }
         if extended != *new {
             cx.send_to_node(ToNode::Revoked(extended));
