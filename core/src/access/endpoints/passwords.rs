@@ -42,7 +42,7 @@ pub struct PasswordCheck {
     /// Covers the credentials and the hash, so a result never applies to a changed or removed user.
     key: Digest,
     /// Whether the hash belongs to the user. Otherwise it is computed only to take the same time.
-    is_own: bool,
+    pub(super) is_own: bool,
     /// The endpoint pattern of the rule. Capacity is shared by rule and not by endpoint, because a
     /// client can invent any number of endpoints that match a wildcard.
     pub rule: Arc<str>,

@@ -116,7 +116,11 @@ impl Rule {
     pub(crate) fn strip_password(&self, fields: &mut Fields) {
         if let Authentication::Basic(users) = &self.authentication
             && let Some(text) = basic_credentials(fields, "authorization")
-            && !matches!(look_up(users, &text, &self.endpoint), Lookup::Rejected)
+            && match look_up(users, &text, &self.endpoint) {
+                Lookup::Accepted => true,
+                Lookup::Check(check) => check.is_own,
+                Lookup::Rejected => false,
+            }
         {
             fields.retain(|name, _| !name.eq_ignore_ascii_case(b"authorization"));
         }

@@ -8,6 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
+use crate::interface::host::Port;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::proxy::error_page::escape_html;
 use crate::server::admit::{Visit, Visitor};
@@ -154,11 +155,14 @@ impl Exchange {
         head: &mut ResponseHead,
     ) -> bool {
         cookie::strip_response(&mut head.fields);
-        let Some(login) = &self.request.login else { return false };
-        let (session, can_redirect) = (login.session().cloned(), login.visitor.start.is_some());
-        if session.is_some() && !head.status.is_informational() {
+        // A cache recognizes neither a session nor `X-Pico-Authorization` as credentials.
+        let replaces_login =
+            self.request.token.is_some() && !client.settings.tokens.contains(&Port::Proxy);
+        if (replaces_login || self.session().is_some()) && !head.status.is_informational() {
             cookie::make_private(&mut head.fields);
         }
+        let Some(login) = &self.request.login else { return false };
+        let (session, can_redirect) = (login.session().cloned(), login.visitor.start.is_some());
         let is_refusal = matches!(head.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
         let Some(groups) = is_refusal.then(|| wire::read_mark(&head.fields)).flatten() else {
             return false;
@@ -248,9 +252,7 @@ impl Exchange {
         let link =
             label.map(|label| format!(" <a href={}{LOGIN_PATH}>{label}</a>", escape_html(origin)));
         if !self.send_titled_page(client, (reason, &message), title, &link.unwrap_or_default()) {
-            // The message is not escaped for JSON or gRPC, and can contain the user's name.
-            let is_unsafe = |sign: char| !matches!(sign, ' '..='~') || "\"\\%".contains(sign);
-            self.send_error(client, (reason, &message.replace(is_unsafe, "?")), None);
+            self.send_error(client, (reason, &message), None);
         }
     }
 }
