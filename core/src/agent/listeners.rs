@@ -348,7 +348,6 @@ impl Listener {
     }
 
     pub(super) fn link(&self) -> Option<&PrivateLink> {
-        let authentication = &self.rule.as_ref()?.authentication;
-        if let Authentication::Link(link) = authentication { Some(link) } else { None }
+        self.rule.as_ref()?.link()
     }
 }

@@ -136,6 +136,10 @@ impl Rule {
         if let Authentication::Login(list) = &self.authentication { Some(list) } else { None }
     }
 
+    pub(crate) fn link(&self) -> Option<&PrivateLink> {
+        if let Authentication::Link(link) = &self.authentication { Some(link) } else { None }
+    }
+
     /// Returns the restrictions that the rule itself imposes, apart from those of the port.
     pub(crate) fn restrictions(&self) -> impl Iterator<Item = Restriction> {
         let credentials = match self.authentication {

@@ -90,9 +90,11 @@ impl Rules {
         let is_kept = |it: Restriction| {
             rule.restrictions().any(|own| own == it || own.is_credential() && it.is_credential())
         };
-        let lost =
-            wider.restrictions().filter(|it| it.is_credential() || *it == Restriction::Networks);
-        let mut lost: Vec<_> = lost.filter(|it| !is_kept(*it)).map(Restriction::name).collect();
+        let name_of = |it: Restriction| {
+            if it == Restriction::Requests { "methods or paths" } else { it.name() }
+        };
+        let mut lost: Vec<_> =
+            wider.restrictions().filter(|it| !is_kept(*it)).map(name_of).collect();
         let denies = |it: &IpNet| {
             rule.deny_networks
                 .iter()

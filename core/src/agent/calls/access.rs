@@ -60,13 +60,7 @@ pub(super) fn admit(
     end: bool,
     now: Option<Wall>,
 ) -> Result<Admitted, Denial> {
-    let presented = match &rule.authentication {
-        Authentication::Link(link) => Some((link, link::take_secrets(link, head))),
-        Authentication::Token
-        | Authentication::Public
-        | Authentication::Basic(_)
-        | Authentication::Login(_) => None,
-    };
+    let presented = rule.link().map(|link| (link, link::take_secrets(link, head)));
     clients(&head.fields).into_iter().try_for_each(|client| rule.check_client(client))?;
     let is_tcp = || crate::protocols::tcp::call::is_request(head);
     let is_public = rule.has_public_path(head) && !is_tcp();

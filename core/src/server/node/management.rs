@@ -28,7 +28,7 @@ impl Node {
             settings: &self.settings,
             snapshot: &self.snapshot,
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
-            revocations: self.revocations.active(),
+            revocations: &self.revocations.list.active,
             is_joining: matches!(self.lifecycle, Lifecycle::Joining),
             oldest_version,
             is_isolated,

@@ -36,7 +36,7 @@ impl Node {
                 let mut keys = [RouteKey::decode(id.clone())].into_iter().chain(RouteKey::all(id));
                 NodePart::Endpoint(keys.find_map(|key| self.endpoint(&key)))
             }
-            Query::Revocations(paging) => NodePart::Revocations(self.revocations.page(paging)),
+            Query::Revocations(paging) => NodePart::Revocations(self.revocations.list.page(paging)),
             Query::Tunnels(_) | Query::Revoke(_) => NodePart::Nothing,
         };
         (part, if query.concerns_workers() { self.workers } else { 0 })
@@ -45,7 +45,7 @@ impl Node {
     /// Returns the additions to the result of `query`, of which `part` is the control plane's part.
     pub(in crate::server) fn status_details(&self, query: &Query, part: &NodePart) -> Details {
         Details {
-            revocations: self.revocations.len(),
+            revocations: self.revocations.list.len(),
             storage_failing: self.records.is_failing(),
             clock_skew: self.clocks().own_skew(),
             isolated: !self.join_failures().is_empty(),

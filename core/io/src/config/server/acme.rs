@@ -1,10 +1,9 @@
 //! The `acme.*` keys, which configure automatic certificates (`spec/acme-node.md`).
 
 use super::Server;
-use crate::config::ConfigErrors;
 use crate::config::key::{Key, key};
-use crate::config::tls;
 use crate::config::value::{address, flag, host_name, items, optional};
+use crate::config::{ConfigErrors, tls};
 use crate::http_client::Url;
 use crate::parse::secret::read_secret_line;
 use crate::transport::tls::{ClientTls, ManagedCertificates};

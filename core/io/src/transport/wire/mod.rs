@@ -23,11 +23,10 @@ pub use tls::Tls;
 
 use super::tls::{Profile, TlsPort};
 use bytes::{Bytes, BytesMut};
-use pico_core::Outbox;
-use pico_core::Seed;
 use pico_core::gossip::Ring;
 use pico_core::host::{self, Port};
 use pico_core::note::Distrust;
+use pico_core::{Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::sync::{Arc, PoisonError, RwLock};

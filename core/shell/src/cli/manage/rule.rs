@@ -8,7 +8,6 @@ use crate::cli::{flag, option};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgAction, ArgGroup, ArgMatches, Command, ValueHint};
 use console::Term;
-use pico_core::internal::management::owner;
 use pico_core::internal::rules::{AccessMode, KEYS, RuleKeys, clean, clean_user};
 use pico_io::config::{Refusal, user_line};
 use pico_io::folder::target::encode;
@@ -83,9 +82,6 @@ fn path(endpoint: &str) -> String {
 
 fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
     let current = find(session, &path(name))?;
-    let shared = format!("{}-*", owner(name));
-    let hides_shared =
-        current.is_none() && name.contains('-') && find(session, &path(&shared))?.is_some();
     // Editing the JSON keeps the restrictions that only a later version of Pico knows.
     let Rule(mut rule) = current.as_ref().map(parse).transpose()?.unwrap_or_default();
     let had_users = rule.contains_key("users") || rule.contains_key("allow");
@@ -102,12 +98,6 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
         warn(&format!(
             "{name} no longer requires a password or a login, and is public unless the server \
              requires tokens"
-        ));
-    }
-    if hides_shared {
-        warn(&format!(
-            "the rule for {shared} no longer applies to {name}; repeat its restrictions in this \
-             rule, or run pico rule delete {name}"
         ));
     }
     Ok(())

@@ -9,10 +9,9 @@ use super::{
 };
 use crate::cli::table::wrapped;
 use console::{Style, measure_text_width, truncate_str};
-use pico_core::Instant;
-use pico_core::Reason;
 use pico_core::event::{ListenerAccess, Restriction};
 use pico_core::note::{Note, Request};
+use pico_core::{Instant, Reason};
 use pico_io::log::escape;
 use pico_io::log::units::size;
 use pico_io::sys::shell::Shell;

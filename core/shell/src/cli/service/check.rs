@@ -9,9 +9,8 @@ use crate::cli::watch::Watch;
 use crate::cli::{cert::quoted, forward};
 use clap::ArgMatches;
 use pico_io::config::{
-    AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting,
+    AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting, Warning, positive,
 };
-use pico_io::config::{Warning, positive};
 use pico_io::log;
 use pico_io::run::Failure;
 use serde::{Deserialize, Serialize};

@@ -3,8 +3,9 @@
 use super::{CONFIG, ENV, install_flags};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command, ValueHint};
-use pico_io::config::{AGENT_KEYS, FORWARD_KEYS, Refusal, SERVER_KEYS};
-use pico_io::config::{FILE_NAME, SYSTEM_DIRECTORY, server_sources};
+use pico_io::config::{
+    AGENT_KEYS, FILE_NAME, FORWARD_KEYS, Refusal, SERVER_KEYS, SYSTEM_DIRECTORY, server_sources,
+};
 use pico_io::parse::suggest::alternatives;
 use pico_io::parse::{file_name, text};
 use std::collections::BTreeMap;

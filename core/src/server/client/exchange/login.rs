@@ -8,7 +8,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
-use crate::interface::host::Port;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::proxy::error_page::escape_html;
 use crate::server::admit::{Visit, Visitor};

@@ -10,8 +10,7 @@ use crate::interface::host::Port;
 use crate::protocols::http1::server::Request;
 use crate::proxy::call::Record;
 use crate::server::access::Access;
-use crate::server::admit::Admitted;
-use crate::server::admit::Refusal;
+use crate::server::admit::{Admitted, Refusal};
 use crate::server::client::Client;
 use crate::server::connection::Action;
 

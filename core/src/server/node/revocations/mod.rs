@@ -8,7 +8,7 @@ mod requests;
 pub use requests::Edit;
 pub(super) use requests::Requested;
 
-use crate::access::auth::index::{Change, Index, Update};
+use crate::access::auth::index::{Change, Update};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
@@ -18,7 +18,6 @@ use crate::interface::host::Port;
 use crate::interface::note::Note;
 use crate::routing::EndpointId;
 use crate::server::directory_entry::DirectoryEntry;
-use crate::server::status::{Listing, Paging};
 use alloc::collections::{BTreeSet, VecDeque};
 use legacy::LegacyEntries;
 use list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
@@ -26,7 +25,7 @@ use list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
 /// The revocations that the node enforces, decoded from its records.
 #[derive(Default, Debug)]
 pub(super) struct Revocations {
-    list: List,
+    pub(super) list: List,
     legacy: LegacyEntries,
     /// The changes that have not been sent to the verifier yet.
     changes: Vec<Change>,
@@ -113,21 +112,6 @@ impl Revocations {
         self.changes.first()?;
         self.sent += 1;
         Some(Update { serial: self.sent, changes: core::mem::take(&mut self.changes) })
-    }
-
-    /// Returns the number of unexpired revocations.
-    pub(super) fn len(&self) -> usize {
-        self.list.len()
-    }
-
-    /// Returns the unexpired revocations, with addresses as they were typed.
-    pub(super) const fn active(&self) -> &Index {
-        &self.list.active
-    }
-
-    /// Returns the requested page of unexpired revocations.
-    pub(super) fn page(&self, paging: &Paging) -> Listing<Revocation> {
-        self.list.page(paging)
     }
 
     fn enforce(&mut self, revocation: &Revocation, is_joining: bool) {
