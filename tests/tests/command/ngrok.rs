@@ -33,6 +33,8 @@ fn equivalent_flags_take_effect(on: &'static Runtime) {
     let _agent =
         expose(on, &server, &format!("{target} --subdomain far --cidr-allow 192.0.2.0/24"));
     assert_eq!(server.client().call("GET", "/", "far", "").status, 403);
+    let _agent = expose(on, &server, &format!("{target} --subdomain no --cidr-deny 127.0.0.0/8"));
+    assert_eq!(server.client().call("GET", "/", "no", "").status, 403);
 }
 
 fn authtoken_is_presented_to_the_server(on: &'static Runtime) {
@@ -62,7 +64,6 @@ fn other_flags_and_commands_are_errors_that_name_the_alternative(on: &'static Ru
         ("http 1 --oauth google", "--allow"),
         ("http 1 --oauth-allow-domain=example.com", "--allow '*@"),
         ("http 1 --oidc-client-secret=hush", "--allow"),
-        ("http 1 --cidr-deny 192.0.2.0/24", "--service.access.networks"),
         ("http 1 --region eu", "--profile"),
         ("http 1 --log stdout", "--json"),
         ("http 1 --traffic-policy-file policy.yml", "pico rule set"),

@@ -25,6 +25,11 @@ fn bearer(key: u8, algorithm: Algorithm, changes: &Value) -> String {
     format!("authorization: Bearer {token}\r\n")
 }
 
+fn send(mut client: Client, method: &str, target: &str, endpoint: &str, header: &str) -> u16 {
+    client.head(method, target, endpoint, header);
+    client.response(method).status
+}
+
 fn rule(more: &str) -> String {
     let keys = json!({"keys": [{"kty": "oct", "k": BASE64URL_NOPAD.encode(&[ISSUER; 64])}]});
     format!("- {{issuer: i, audience: pico-proxy, keys: {keys}, {more}}}\n")
@@ -40,9 +45,9 @@ fn token_must_pass_every_check(on: &Runtime) {
     let operator = format!("authorization: Bearer {}\r\n", own("pico-admin", &[], 600));
     for query in ["token=leaked", "subject=Ann@x.org&issuer=i"] {
         let target = format!("/revocations?{query}");
-        assert_eq!(Client::connect(server.admin).call("POST", &target, "", &operator).status, 200);
+        assert_eq!(send(Client::connect(server.admin), "POST", &target, "a", &operator), 200);
     }
-    let status = |header: &str, endpoint| server.client().call("GET", "/", endpoint, header).status;
+    let status = |header: &str, endpoint| send(server.client(), "GET", "/", endpoint, header);
     for key in [OWN, ISSUER] {
         let valid = bearer(key, Algorithm::HS256, &json!({}));
         assert_eq!([status(&valid, "a"), status(&valid, "b")], [502, 403]);
@@ -92,7 +97,7 @@ fn admin_token_has_only_the_scope_that_it_was_given(on: &Runtime) {
         let header = bearer(key, Algorithm::HS256, &changes);
         let found =
             [("GET", "/status/nodes"), ("POST", "/revocations?token=x")].map(|(method, target)| {
-                Client::connect(server.admin).call(method, target, "", &header).status
+                send(Client::connect(server.admin), method, target, "a", &header)
             });
         assert_eq!(found, expected, "{key} {changes}");
     }

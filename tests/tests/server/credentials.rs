@@ -226,15 +226,15 @@ fn only_a_temporary_revocation_lapses_and_a_corrected_clock_restores_it() {
 fn revocation_that_evidently_misses_its_target_is_refused() {
     let rig = &mut node(0, &ALL);
     let (_, path) = create(rig, "");
-    let id = format!("token=+{}", path.rsplit('/').next().unwrap().to_uppercase());
+    let id = format!("token=%20{}", path.rsplit('/').next().unwrap().to_uppercase());
     for query in [
         "subject=Acme",
-        "subject=acme+",
+        "subject=acme%20",
         "subject=*@example.com",
         "subject=group:sales",
         "subject=user:1234",
         "subject=ann@example.com,bob@example.com",
-        "subject=Ann+%3Cann@example.com%3E",
+        "subject=Ann%20%3Cann@example.com%3E",
         "subject=mailto:ann@example.com",
         "subject=%E2%80%9Cann@example.com%E2%80%9D",
         &id,
@@ -242,7 +242,7 @@ fn revocation_that_evidently_misses_its_target_is_refused() {
         assert_eq!(call(rig, &format!("POST /revocations?{query}"), "").0, 400, "{query}");
         ok(rig, &format!("POST /revocations?{query}&issuer=a"), "");
     }
-    for subject in ["Bob", "Ann+Lee", "system:serviceaccount:ci:acme", "Ann@Example.com"] {
+    for subject in ["Bob", "Ann%20Lee", "system:serviceaccount:ci:acme", "Ann@Example.com"] {
         ok(rig, &format!("POST /revocations?subject={subject}"), "");
     }
 }

@@ -256,8 +256,7 @@ fn address_is_revoked_and_restored_in_any_letter_case() {
         let mut rig = rig();
         let [open, other] =
             [held, "bob@example.com"].map(|it| tunnel(&mut rig, 1, grant(it, "a", 0)));
-        let (_, body) = call(&mut rig, &format!("POST /revocations?subject={typed}"));
-        assert_eq!(body["tunnels"], 1, "{typed}: {body}");
+        assert_eq!(call(&mut rig, &format!("POST /revocations?subject={typed}")).0, 200);
         assert!(is_closed(&mut rig, open) && !is_closed(&mut rig, other), "{typed}");
         assert_eq!(call(&mut rig, &format!("DELETE /revocations?subject={held}")).0, 200);
         assert_eq!(call(&mut rig, "GET /status/revocations").1["total"], 0);

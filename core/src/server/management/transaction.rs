@@ -96,9 +96,7 @@ impl<'a> Transaction<'a> {
         match pattern {
             Some(it) if it.is_within(&own, self.node.settings.public_url.is_some()) => Ok(it),
             Some(_) => Err(format!("{text:?} is a subdomain of a name that {name} does not own")),
-            None => {
-                Err(format!("expected {name} or a name that starts with {name}-, not {text:?}"))
-            }
+            None => Err(format!("{name} owns only {name} and {name}-*, not {text:?}")),
         }
     }
 
