@@ -17,7 +17,6 @@ pub use revocation::{Revocation, Revoked, RevokedName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
-use core::time::Duration;
 
 /// The permissions and claims of a verified token.
 #[doc(alias = "Claims", alias = "Permissions")]

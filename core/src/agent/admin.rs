@@ -12,7 +12,6 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::http1::server as http1;
 use crate::proxy::answer::{self, Reply};
 use crate::proxy::exposition::{About, Format, Written, negotiate_format};
-use core::time::Duration;
 use http::Method;
 
 /// The state machine of an agent's admin port.

@@ -15,7 +15,6 @@ use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::http2;
 use crate::routing::EndpointId;
-use core::time::Duration;
 
 /// Identifies a backend within the agent. A key is never reused.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

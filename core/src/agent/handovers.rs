@@ -7,7 +7,6 @@ use super::tunnels::Tunnels;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// The listeners that have been replaced, but that do not drain yet, by the ID of their successor.
 /// The successor can itself be replaced or removed meanwhile.

@@ -19,7 +19,6 @@ use crate::basics::wall::Wall;
 use crate::interface::event::Events;
 use crate::interface::host::{self, Action, Event, Fault, Interest, Wire};
 use crate::interface::note::Note;
-use core::net::SocketAddr;
 
 /// The agent's side of its interface to the driver. It has no protocol state.
 #[derive(Debug)]

@@ -8,7 +8,6 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::wall::Wall;
 use core::mem;
-use core::time::Duration;
 
 /// The expiry of each listener's link.
 #[derive(Default, Debug)]

@@ -43,7 +43,6 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, Event, Host, Input, Notice};
 use crate::interface::note::Note;
 use crate::protocols::rpc;
-use core::time::Duration;
 
 /// The state machine of an agent, or of one worker's share of an agent's listeners.
 ///

@@ -12,8 +12,6 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Fault};
-use core::net::{IpAddr, SocketAddr};
-use core::time::Duration;
 
 /// The DNS cache for the names of an agent's server and services.
 #[derive(Debug, Default)]

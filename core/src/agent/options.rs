@@ -16,7 +16,6 @@ use crate::interface::host::Wire;
 use crate::protocols::head::{valid_target, valid_value};
 use crate::protocols::rpc::Identity;
 use crate::routing::EndpointId;
-use core::time::Duration;
 
 /// The configuration of one agent.
 ///

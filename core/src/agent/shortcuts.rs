@@ -18,7 +18,6 @@ use crate::interface::note::Why;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::shortcut::ShortcutField;
-use core::time::Duration;
 
 /// The shortcuts of an agent.
 #[derive(Default, Debug)]

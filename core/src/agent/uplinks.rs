@@ -29,7 +29,6 @@ use crate::protocols::tunnel::hold::Hold;
 use crate::protocols::tunnel::stage::{Dial, Stage};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::protocols::{rpc, tunnel};
-use core::net::SocketAddr;
 
 /// The connections to the server. This type runs their protocols, but does not decide when to open
 /// or close one.

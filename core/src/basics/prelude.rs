@@ -1,9 +1,11 @@
-//! The items of `alloc` that most modules need, and that `no_std` leaves out of the prelude.
+//! The items of `alloc` and `core` that most modules need.
 
 pub(crate) use alloc::borrow::ToOwned as _;
 pub(crate) use alloc::boxed::Box;
-pub(crate) use alloc::collections::VecDeque;
+pub(crate) use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 pub(crate) use alloc::string::{String, ToString};
 pub(crate) use alloc::sync::Arc;
 pub(crate) use alloc::vec::Vec;
 pub(crate) use alloc::{format, vec};
+pub(crate) use core::net::{IpAddr, SocketAddr};
+pub(crate) use core::time::Duration;

@@ -12,7 +12,6 @@ use crate::basics::time::Instant;
 use crate::interface::host::Wire;
 use crate::protocols::rpc::Identity;
 use crate::routing::EndpointId;
-use core::time::Duration;
 
 /// The state machine of an agent, or of one worker's share of an agent's listeners.
 ///

@@ -20,7 +20,6 @@ use crate::server::node::Node;
 use crate::server::status::query::{StatusQuery, Tallies};
 use crate::server::status::{Inquiry, NodePart, Part, Report};
 use crate::server::worker::Worker;
-use alloc::collections::{BTreeMap, VecDeque};
 
 /// The queries for which a released worker is collecting parts.
 #[derive(Debug)]

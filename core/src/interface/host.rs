@@ -22,8 +22,6 @@ use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::interface::note::Note;
 use bytes::{Bytes, BytesMut};
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// A state machine that owns connections and performs I/O through a driver.
 #[doc(alias = "ConnectionOwner")]

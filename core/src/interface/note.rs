@@ -9,8 +9,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::http1::Defect;
 use crate::routing::Place;
-use core::net::{IpAddr, SocketAddr};
-use core::time::Duration;
 
 /// An event that is reported to an operator or user, such as a completed request or a lost tunnel.
 #[doc(alias = "Event", alias = "LogEvent")]

@@ -8,7 +8,6 @@ use crate::basics::seed::{Dice, fnv1a};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.
 #[derive(Clone, Default, Debug)]

@@ -11,7 +11,6 @@ use super::routes::{Place, Upstream};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// One worker's recent results from the targets that have failed.
 ///

@@ -2,8 +2,6 @@
 
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
-use alloc::collections::BTreeMap;
-use core::net::SocketAddr;
 
 /// All nodes to which calls can be forwarded, keyed by instance ID. Nodes that are dead or have
 /// left are not included.

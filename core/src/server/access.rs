@@ -8,7 +8,6 @@ use crate::basics::time::Instant;
 use crate::cluster::history::Validity;
 use crate::routing::EndpointId;
 use blake2::{Blake2s256, Digest as _};
-use core::time::Duration;
 use data_encoding::HEXLOWER;
 
 /// The permissions and expiry of a verified token.

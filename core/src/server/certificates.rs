@@ -2,7 +2,6 @@
 
 use crate::basics::prelude::*;
 use crate::cluster::acme::RenewalState;
-use alloc::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 /// The state of a node's ACME client.

@@ -18,7 +18,6 @@ use crate::routing::{EndpointId, RouteKey};
 use crate::server::login::flow::{Binding, Outcome, Start};
 use crate::server::login::session::Session;
 use crate::server::login::site::Site;
-use core::net::IpAddr;
 
 /// A question that a connection cannot answer by itself.
 #[derive(Debug)]

@@ -21,7 +21,6 @@ use crate::proxy::call::{Call, Outcome, Placement, Remainder};
 use crate::proxy::traffic::Sample;
 use crate::routing::{AgentState, EndpointId, Place, RouteKey};
 use bytes::Bytes;
-use core::time::Duration;
 
 /// One connection of a worker. To add a kind of connection, implement this trait and add a variant
 /// to the worker's `Kind`.

@@ -30,7 +30,6 @@ use crate::routing::{
     AgentState, Ejection, EndpointId, Peers, Place, RouteChange, RouteKey, Routes, Tried,
 };
 use crate::server::login;
-use alloc::collections::BTreeSet;
 use bytes::Bytes;
 use core::fmt;
 

@@ -8,8 +8,6 @@ use crate::interface::host::Port;
 use crate::protocols::head::Fields;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{EndpointId, HEADER};
-use core::net::{IpAddr, SocketAddr};
-use core::time::Duration;
 use ipnet::IpNet;
 
 /// The settings of a node that [`Settings`] cannot hold, because that struct is

@@ -10,8 +10,6 @@ use crate::interface::host::Port;
 use crate::protocols::head::{Fields, address};
 use crate::protocols::rpc;
 use crate::routing::PublicUrl;
-use core::net::IpAddr;
-use core::time::Duration;
 use ipnet::IpNet;
 
 /// The settings of a node, shared by all its workers.

@@ -3,7 +3,6 @@
 
 use super::{Revocation, Revoked, RevokedName};
 use crate::basics::prelude::*;
-use alloc::collections::BTreeSet;
 
 /// A set of revocations in which every operation takes logarithmic time.
 #[derive(Clone, Debug, Default)]

@@ -3,7 +3,6 @@
 use super::networks::NetworkSet;
 use super::{Authentication, PathPattern, Rule, Rules};
 use crate::basics::prelude::*;
-use alloc::collections::{BTreeMap, BTreeSet};
 use blake2::{Blake2s256, Digest as _};
 use data_encoding::HEXLOWER;
 use http::Method;

@@ -10,7 +10,6 @@ use super::{Authentication, Rule, Users};
 use crate::access::auth::EndpointPattern;
 use crate::access::login::AllowList;
 use crate::basics::prelude::*;
-use alloc::collections::{BTreeMap, BTreeSet};
 use core::ops::Not;
 use serde::{Deserialize, Serialize};
 use thiserror::Error;

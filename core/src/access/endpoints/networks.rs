@@ -1,7 +1,6 @@
 //! A large set of IP networks.
 
 use crate::basics::prelude::*;
-use core::net::IpAddr;
 use ipnet::IpNet;
 
 /// Networks among which a lookup takes logarithmic time. Clones share their data.

@@ -12,7 +12,6 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use blake2::{Blake2s256, Digest as _};
-use core::time::Duration;
 use core::{fmt, mem};
 
 /// A digest of secret data. Its `Debug` output omits the value, which would allow fast guessing.

@@ -11,7 +11,6 @@ use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules::is_override_header;
 use crate::protocols::protection::Restriction;
-use core::net::IpAddr;
 use http::Method;
 use ipnet::IpNet;
 

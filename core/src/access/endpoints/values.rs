@@ -4,7 +4,6 @@ use super::PathPattern;
 use super::pasted::{QUOTES, clean};
 use crate::access::login::AllowList;
 use crate::basics::prelude::*;
-use core::net::IpAddr;
 use http::Method;
 use ipnet::{IpNet, Ipv4Net};
 

@@ -16,10 +16,8 @@ use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use alloc::collections::BTreeMap;
 use core::fmt;
 use core::net::{IpAddr, Ipv6Addr};
-use core::time::Duration;
 
 /// A resource that can be limited per address, token or endpoint.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -12,7 +12,6 @@ use super::Claim;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// A bounded set of token buckets: one per rate limit for each recently active address, token or
 /// endpoint.

@@ -16,7 +16,6 @@ use crate::protocols::http1::rules;
 use crate::proxy::answer;
 use crate::proxy::answer::Reply;
 use bytes::BytesMut;
-use core::net::IpAddr;
 use http::Method;
 
 /// How a request has passed the access checks.

@@ -41,7 +41,6 @@ use crate::basics::wall::Wall;
 use crate::interface::host::Fault;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::proxy::call::{BUSY_BYTES, Record, Response};
-use core::net::IpAddr;
 use deferred_end::DeferredEnd;
 use diagnosis::Examiner;
 use host_rewrite::HostRewrite;

@@ -9,7 +9,6 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::call::Response;
-use core::time::Duration;
 
 impl Callers<'_> {
     /// Handles a call for which no connection to its service could be established: holds the call

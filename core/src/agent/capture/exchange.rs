@@ -5,7 +5,6 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, Line, RequestHead, ResponseHead};
 use crate::routing::EndpointId;
-use core::net::IpAddr;
 
 /// The start of a captured call.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -16,9 +16,7 @@ use crate::basics::varint::wide;
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::head::{Fields, ResponseHead};
-use alloc::collections::BTreeMap;
 use core::mem;
-use core::time::Duration;
 use exchange::{Body, End, Progress, Start, copy_fields, memory_of};
 
 /// How a worker captures its calls.

@@ -15,8 +15,6 @@ use crate::protocols::resume::handshake::{Grant, PATH_SUFFIX, Request, Ticket};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal};
 use crate::protocols::ws;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// Races the server's addresses. Only one socket at a time carries an opening handshake, because
 /// each handshake opens a connection to the service. Retrying is safe, because none of the client's

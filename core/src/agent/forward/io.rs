@@ -9,7 +9,6 @@ use crate::basics::seed::{Dice, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{self, Action, Interest};
-use core::net::SocketAddr;
 
 /// Identifies a forwarded connection.
 pub(super) type SessionId = u64;

@@ -14,7 +14,6 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use crate::interface::host::{Action, Event, Fault, Host, Input, Notice, Port};
-use core::net::SocketAddr;
 
 /// Forwards the connections that are accepted on [`Port::Proxy`] to one TCP endpoint.
 #[derive(Debug)]

@@ -17,8 +17,6 @@ use crate::interface::host::{Fault, Wire};
 use crate::protocols::resume::Budget;
 use crate::protocols::tunnel::Refusal;
 use crate::routing::EndpointId;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The settings of a [`Forwarder`].
 #[derive(Clone, Debug)]

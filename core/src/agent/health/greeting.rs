@@ -6,7 +6,6 @@ use crate::basics::prelude::*;
 use crate::interface::host::Event;
 use crate::protocols::proxy_protocol::{encode_local, encode_v1};
 use bytes::Buf as _;
-use core::net::SocketAddr;
 
 /// Sends the PROXY header, if any, and reads until the service closes the connection. Closing with
 /// an unread greeting would cause a TCP reset, which services log as an error.

@@ -27,7 +27,6 @@ use crate::basics::sorted_map::SortedMap;
 use crate::interface::event::{Event, HealthFailure};
 use crate::interface::host::{Action, Fault, Wire};
 use crate::protocols::head::{Fields, RequestHead};
-use core::time::Duration;
 use greeting::Greeting;
 use http::Method;
 use options::{HealthCheck, HealthProbe};

@@ -2,7 +2,6 @@
 
 use crate::basics::prelude::*;
 use crate::protocols::head::valid_target;
-use core::time::Duration;
 
 /// How an agent checks the health of a listener's service.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -19,8 +19,6 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::{client, rules};
 use crate::protocols::rpc::Word;
 use crate::proxy::call::Response;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The HTTP/1 connections to all services, and the pools of the idle ones.
 #[derive(Debug)]

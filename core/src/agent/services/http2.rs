@@ -25,8 +25,6 @@ use crate::protocols::http1::{Cause, Defect};
 use crate::protocols::http2::StreamId;
 use crate::protocols::http2::client::{self, Input, Machine};
 use crate::protocols::rpc::Word;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The HTTP/2 connections to all services.
 #[derive(Debug)]

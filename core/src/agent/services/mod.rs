@@ -64,7 +64,6 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
 use crate::protocols::rpc::{Reset, Word};
 use bytes::BytesMut;
-use core::time::Duration;
 use http1::Http1;
 use http2::Http2;
 use route::Path;

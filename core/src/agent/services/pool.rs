@@ -14,8 +14,6 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, elements};
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The idle connections to a service, and the new connections that they may be blocking.
 #[derive(Default, Debug)]

@@ -19,7 +19,6 @@ use crate::protocols::resume::{self, Budget};
 use crate::protocols::rpc::Word;
 use crate::protocols::tcp::{self, Stream};
 use bytes::BytesMut;
-use core::time::Duration;
 
 /// The connections to all TCP services.
 #[derive(Default, Debug)]

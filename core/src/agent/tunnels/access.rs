@@ -9,7 +9,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::ListenerAccess;
 use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
-use core::time::Duration;
 
 /// What the agent knows about who can reach one listener.
 #[derive(Default, Debug)]

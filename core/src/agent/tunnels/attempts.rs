@@ -11,8 +11,6 @@ use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::interface::host::Fault;
 use crate::interface::note::{Note, Why};
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// Why connecting to one server address failed, and the retry delay that the server requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

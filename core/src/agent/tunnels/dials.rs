@@ -13,8 +13,6 @@ use super::Slot;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The queue of registrations that are waiting to dial, and the count of attempts in progress.
 #[derive(Default, Debug)]

@@ -36,7 +36,6 @@ use crate::protocols::{rpc, tcp};
 use crate::routing::EndpointId;
 use attempts::Failure;
 use backoff::{SPREAD, jitter};
-use core::time::Duration;
 use dials::Dials;
 use moves::Moves;
 use redundancy::{Group, State};

@@ -20,7 +20,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::note::Note;
 use crate::routing::EndpointId;
-use core::time::Duration;
 
 /// The registrations of one listener.
 #[derive(Debug)]

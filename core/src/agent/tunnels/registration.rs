@@ -4,8 +4,6 @@ use crate::agent::io::Io;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// A listener's slot for one tunnel. It holds the connection and backoff state, which persists
 /// across reconnections.

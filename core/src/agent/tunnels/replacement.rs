@@ -15,7 +15,6 @@ use crate::basics::reason::Reason;
 use crate::interface::event::Event;
 use crate::interface::host::Fault;
 use crate::interface::note::{Note, Why};
-use core::time::Duration;
 use http::StatusCode;
 
 impl Tunnels {

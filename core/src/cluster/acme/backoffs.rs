@@ -5,7 +5,6 @@ use crate::basics::backoff::Backoff;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_mins(15));
 /// The longest that failures of one name delay the others. Some delay is necessary, because the

@@ -13,7 +13,6 @@ use super::session::{Context, Session};
 use super::store::{Account, Key, OpenOrder};
 use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
-use core::time::Duration;
 
 /// The time between checks of the renewal information, unless the CA asks for another.
 const CHECK_INTERVAL: u64 = 6 * HOUR;

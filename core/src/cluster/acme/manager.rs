@@ -15,7 +15,6 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use core::fmt;
-use core::time::Duration;
 
 /// How long a new node waits for its cluster. The cluster probably has the certificates, and the
 /// CA's validations would reach nodes that do not know this node's challenges.

@@ -1,7 +1,6 @@
 //! Names for which an ACME CA can issue certificates.
 
 use crate::basics::prelude::*;
-use core::net::IpAddr;
 
 /// Parses a DNS name or a wildcard. Returns it in lowercase and without a trailing dot.
 pub fn certificate_name(text: &str) -> Result<String, String> {

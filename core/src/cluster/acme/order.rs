@@ -12,7 +12,6 @@ use super::session::{Context, Progress, Session};
 use super::store::{Account, Key, OpenOrder};
 use crate::basics::backoff::Backoff;
 use crate::basics::prelude::*;
-use core::time::Duration;
 use serde_json::{Map, Value, json};
 
 /// The total wait for a validation or for issuance, after which the order is suspended so that

@@ -6,7 +6,6 @@ use super::store::{Claim, Store};
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// How long a claim is valid, which also limits the duration of an order.
 pub(super) const CLAIM_LIFETIME: Duration = Duration::from_mins(15);

@@ -15,7 +15,6 @@ use super::schedule::CHECK_INTERVAL_MAX;
 use super::store::{Certificate, Change, Claim, Issued, Key, Renewal};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// How long to wait for nodes that do not acknowledge, such as those without ACME settings.
 const ACKNOWLEDGMENT_TIMEOUT: Duration = Duration::from_secs(10);

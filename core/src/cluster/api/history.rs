@@ -5,7 +5,6 @@
 
 use super::Text;
 use crate::basics::prelude::*;
-use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 /// One page of a list.

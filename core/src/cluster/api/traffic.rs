@@ -2,8 +2,6 @@
 
 use super::Text;
 use crate::basics::prelude::*;
-use alloc::collections::BTreeMap;
-use core::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 /// `/status/traffic`.

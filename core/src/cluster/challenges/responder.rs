@@ -5,8 +5,6 @@ use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, App, Event, Input, Io, Raw};
-use core::net::{IpAddr, SocketAddr};
-use core::time::Duration;
 
 /// An authoritative DNS server for the [`Zones`] that it last received as a message.
 #[derive(Default, Debug)]

@@ -5,11 +5,10 @@ use super::member::State;
 use super::seal::{self, Opened, Unopened};
 use super::wire::{self, COUNTER_MAX, Envelope, Message, Messages, Standing};
 use crate::basics::id::Boot;
+use crate::basics::prelude::*;
 use crate::basics::varint::wide;
 use crate::interface::host::DATAGRAM_MAX;
 use bytes::{Bytes, BytesMut};
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The sender of a packet.
 #[derive(Clone, Copy, Debug)]

@@ -10,8 +10,6 @@ use super::probe::PingPurpose;
 use super::wire::Message;
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The state of joining and leaving the cluster.
 #[derive(Default, Debug)]

@@ -22,8 +22,6 @@ use crate::basics::timers::Agenda;
 use crate::interface::note::Missing;
 use crate::routing::EndpointId;
 use bytes::{Bytes, BytesMut};
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// An input to the gossip state machine.
 #[derive(Debug)]

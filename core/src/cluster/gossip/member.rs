@@ -3,7 +3,6 @@
 use super::Malformed;
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
-use core::net::SocketAddr;
 
 /// A node's name, chosen by the operator: 1 to 64 unreserved characters (RFC 3986, section 2.3).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

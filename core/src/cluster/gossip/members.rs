@@ -9,7 +9,6 @@ use crate::basics::seed::Dice;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
-use core::time::Duration;
 
 /// The membership table, which holds every known member except this node.
 ///

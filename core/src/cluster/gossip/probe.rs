@@ -10,8 +10,6 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The failure detector's state: the probes in progress and the order of the next targets.
 #[derive(Default, Debug)]

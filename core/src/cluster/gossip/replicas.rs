@@ -14,7 +14,6 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use core::time::Duration;
 
 /// This node's replicas of the endpoint logs of all live peers.
 #[derive(Debug)]

@@ -8,7 +8,6 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use bytes::BytesMut;
-use core::time::Duration;
 
 /// Identifies a queued membership update: the node that it is about and, for a suspicion, the node
 /// that raised it.

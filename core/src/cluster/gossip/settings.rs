@@ -4,8 +4,6 @@ use super::keys::Ring;
 use super::member::NodeId;
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The gossip configuration of one node.
 #[derive(Clone, Debug)]

@@ -8,7 +8,6 @@ use super::suspicion::{CONFIRMATIONS, Suspicion};
 use super::wire::{COUNTER_MAX, Message, Standing};
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
-use core::time::Duration;
 
 impl Machine {
     pub(super) fn handle_member(

@@ -5,7 +5,6 @@ use super::scale::log10_milli;
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// The suspicion timer of one suspected member.
 #[derive(Clone, Debug)]

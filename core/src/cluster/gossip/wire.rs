@@ -12,7 +12,6 @@ use crate::basics::varint::{self, Cursor};
 use crate::basics::wall::Wall;
 use crate::routing::EndpointId;
 use bytes::{BufMut as _, BytesMut};
-use core::net::SocketAddr;
 
 /// The error returned when gossip data cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]

@@ -9,7 +9,6 @@ use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{self, Cursor};
-use core::net::IpAddr;
 
 /// Builds the value of a record.
 #[derive(Default)]

@@ -5,7 +5,6 @@ use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::protocols::rpc::Identity;
-use core::net::IpAddr;
 
 /// An agent process, as a node sees it. All texts are untrusted.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -4,7 +4,6 @@ use super::{Cause, millis};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 use core::fmt::Write as _;
-use core::time::Duration;
 
 /// An agent's claims about itself. Older agents make none.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]

@@ -20,7 +20,6 @@ use crate::basics::wall::Wall;
 use crate::cluster::records::{Kind, Record};
 use crate::interface::event::Event;
 use crate::routing::{AgentState, EndpointId, Place};
-use core::time::Duration;
 
 /// The settings of the history.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -4,7 +4,6 @@ use super::{Agent, Cause, Outage, Stranger};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::routing::{AgentState, EndpointId, Place};
-use core::time::Duration;
 
 /// Something that happened to an agent's connection on this node.
 #[derive(Clone, Debug)]

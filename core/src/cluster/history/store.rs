@@ -15,7 +15,6 @@ use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::cluster::records::Kind;
 use crate::routing::{EndpointId, TenantFilter};
-use core::time::Duration;
 
 /// The current time on both clocks.
 #[derive(Clone, Copy, Debug)]

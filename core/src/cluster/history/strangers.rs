@@ -8,7 +8,6 @@ use super::{Cause, Millis};
 use crate::access::quotas::Owner;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use core::net::IpAddr;
 
 /// A failed TLS handshake, or a refusal without a token for the endpoint.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -8,7 +8,6 @@ use super::{Cause, Millis};
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
-use core::net::IpAddr;
 
 /// A summary of one version of a [`Log`].
 #[derive(Default, Debug)]

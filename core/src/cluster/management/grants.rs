@@ -9,7 +9,6 @@ use crate::access::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedNa
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use core::time::Duration;
 use subtle::ConstantTimeEq as _;
 use thiserror::Error;
 

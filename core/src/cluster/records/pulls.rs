@@ -7,7 +7,6 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// The progress of replication from each peer that advertises records.
 #[derive(Debug, Default)]

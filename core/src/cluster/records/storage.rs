@@ -5,7 +5,6 @@ use super::set::Set;
 use crate::basics::backoff::Backoff;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// Records to write to durable storage.
 #[derive(Clone, PartialEq, Eq, Debug)]

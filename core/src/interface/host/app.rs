@@ -52,7 +52,6 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::{Agenda, Timers};
 use bytes::Buf as _;
 use core::fmt;
-use core::net::SocketAddr;
 use core::ops::{Deref, DerefMut};
 
 /// A pass-through [`Protocol`]: the [`App`] receives the socket's events unchanged and writes to

@@ -6,7 +6,6 @@ use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::routing::EndpointId;
-use core::net::SocketAddr;
 
 /// An optional input from the driver, which a host receives only if
 /// [`Host::notice`](super::Host::notice) converts it to a message.

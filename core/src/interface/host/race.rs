@@ -3,8 +3,6 @@
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::interface::host::Fault;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The addresses that are being tried or remain to be tried.
 #[derive(Debug)]

@@ -2,7 +2,6 @@
 
 use super::{RequestHead, elements};
 use crate::basics::prelude::*;
-use core::net::{IpAddr, SocketAddr};
 
 /// Converts header bytes to a string for logging, replacing invalid UTF-8.
 pub(crate) fn text(bytes: &[u8]) -> String {

@@ -16,7 +16,6 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Timers;
 use crate::protocols::head::Fields;
 use bytes::{Buf as _, BytesMut};
-use core::time::Duration;
 
 /// One end of an HTTP/1 connection. `A` is the action type of its state machine.
 #[derive(Debug)]

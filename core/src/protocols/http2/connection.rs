@@ -30,7 +30,6 @@ use crate::basics::timers::{Agenda, Timers};
 use crate::protocols::head::Fields;
 use crate::protocols::http1::{Activity, rules};
 use bytes::BytesMut;
-use core::time::Duration;
 
 /// One end of an HTTP/2 connection. `A` is the action type of its state machine.
 #[derive(Debug)]

@@ -20,7 +20,6 @@ use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use crate::protocols::http1::Activity;
 use bytes::BytesMut;
-use core::time::Duration;
 
 /// The lifecycle state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

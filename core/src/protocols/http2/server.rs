@@ -43,7 +43,6 @@ use crate::protocols::http1::rules::{self, ConnectionOptions};
 use crate::protocols::http1::{Activity, framing, server::Request};
 use crate::protocols::ws::handshake;
 use bytes::BytesMut;
-use core::time::Duration;
 use http::{Method, StatusCode, Version};
 
 /// An input to the HTTP/2 server state machine.

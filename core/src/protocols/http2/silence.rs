@@ -16,7 +16,6 @@ use super::frame::Code;
 use super::stream::Stream;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use core::time::Duration;
 
 /// The state of the liveness check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,7 +5,6 @@ use crate::basics::seed::Dice;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules::RESUME;
 use blake2::{Blake2s256, Digest as _};
-use core::time::Duration;
 use data_encoding::HEXLOWER;
 
 /// The end of the path at which a forwarder resumes. A node without resumption rejects the path.

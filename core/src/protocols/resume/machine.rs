@@ -13,7 +13,6 @@ use crate::basics::time::Instant;
 use crate::basics::varint::narrow;
 use crate::protocols::tcp::flush_timeout;
 use bytes::BytesMut;
-use core::time::Duration;
 
 /// Carries the bytes of a local socket over a sequence of calls, exactly once and in order.
 ///

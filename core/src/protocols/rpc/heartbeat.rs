@@ -7,7 +7,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::stream_map::StreamMap;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// The heartbeat state of a tunnel.
 #[derive(Clone, Copy, Default, Debug)]

@@ -8,7 +8,6 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint;
 use crate::protocols::head::Fields;
-use core::time::Duration;
 
 /// The stage of one direction of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -11,7 +11,6 @@ use crate::basics::time::Instant;
 use crate::protocols::socket::Event;
 use crate::protocols::ws;
 use bytes::{Buf as _, BytesMut};
-use core::time::Duration;
 
 /// The state machine of a socket whose bytes are forwarded, either raw or in WebSocket messages.
 ///

@@ -13,7 +13,6 @@ use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::client;
 use crate::protocols::{rpc, tcp, ws};
 use bytes::BytesMut;
-use core::time::Duration;
 
 /// The client side of a tunnel's WebSocket opening handshake.
 #[derive(Debug)]

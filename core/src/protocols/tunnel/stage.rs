@@ -8,7 +8,6 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc;
 use crate::protocols::socket::Event;
-use core::time::Duration;
 
 /// The lifecycle stage of a tunnel. `H` is the handshake type, and `T` is the tag type for calls.
 #[derive(Debug)]

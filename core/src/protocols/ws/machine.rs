@@ -12,7 +12,6 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
 use bytes::{Buf, BytesMut};
-use core::time::Duration;
 
 /// The state machine of a WebSocket connection after the opening handshake.
 ///

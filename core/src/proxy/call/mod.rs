@@ -28,7 +28,6 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{Reset, Word};
 use crate::routing::{Place, RouteKey, Tried};
-use core::time::Duration;
 use credit::RelayCredit;
 use http::StatusCode;
 use retry::{Failed, reason_for_client};

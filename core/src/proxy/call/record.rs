@@ -6,8 +6,6 @@ use crate::basics::time::Instant;
 use crate::interface::note;
 use crate::protocols::head::{RequestHead, ResponseHead, text, unchecked_path};
 use crate::routing::Place;
-use core::net::IpAddr;
-use core::time::Duration;
 use http::{Method, StatusCode};
 
 /// The data collected about one call for the access log and metrics. The string fields are filled

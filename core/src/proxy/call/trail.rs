@@ -7,7 +7,6 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::traffic::{Attempt, Billing, Cause, Path, Sample, Trace};
 use crate::routing::{Place, RouteKey};
-use core::time::Duration;
 
 /// The course of a call, and how much of it has been reported. A call that succeeds at its first
 /// attempt allocates nothing for it.

@@ -5,7 +5,6 @@ use super::series::Series;
 use super::{Cause, Counts, STEP_SECONDS, Sparse};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// The traffic of an endpoint within a window, at one node or at several.

@@ -5,7 +5,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor, narrow, wide};
 use core::fmt;
-use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// The number, outcomes, latencies and bytes of a set of requests.

@@ -26,7 +26,6 @@ pub(crate) use traces::{Attempt, Path, Trace};
 
 use crate::basics::prelude::*;
 use crate::routing::RouteKey;
-use core::time::Duration;
 
 /// What a client's call has done since its previous sample. Most calls yield only one.
 #[derive(Debug, Default)]

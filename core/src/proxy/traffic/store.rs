@@ -11,9 +11,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::routing::{RouteKey, Routes, TenantFilter};
-use alloc::collections::BTreeMap;
 use core::ops::Bound;
-use core::time::Duration;
 
 /// The time series and traces of a node. Only endpoints with recent traffic have an entry.
 #[derive(Debug, Default)]

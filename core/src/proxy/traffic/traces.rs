@@ -12,8 +12,6 @@ use crate::basics::time::Instant;
 use crate::routing::{Place, RouteKey};
 use core::cmp::Reverse;
 use core::fmt;
-use core::net::IpAddr;
-use core::time::Duration;
 
 /// What happened to one request. It contains no header, body or query string.
 #[derive(Clone, Debug)]

@@ -17,7 +17,6 @@ use crate::basics::wall::Wall;
 use crate::cluster::acme::{self, Challenge, Input, Manager, Method, Status, Wanted};
 use crate::cluster::challenges::{HttpChallenges, Zones};
 use crate::cluster::records::{Kind, WriteError};
-use alloc::collections::{BTreeSet, VecDeque};
 use bytes::Bytes;
 
 /// Obtains the certificates that a node's configuration requires.

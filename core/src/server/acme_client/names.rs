@@ -3,7 +3,6 @@
 use crate::basics::prelude::*;
 use crate::cluster::acme::{Method, Wanted, certificate_name, is_private};
 use crate::server::snapshot::Snapshot;
-use alloc::collections::BTreeSet;
 
 /// The settings that determine which names get certificates, and how the CA validates them.
 #[derive(Clone, Debug)]

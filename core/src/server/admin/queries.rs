@@ -14,9 +14,7 @@ use crate::server::cluster_query::{ClusterJob, Job, Refusal};
 use crate::server::node::revocations::Edit;
 use crate::server::settings::Settings;
 use crate::server::status::query::Tallies;
-use alloc::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
-use core::net::SocketAddr;
 
 /// The queries in progress on a node.
 #[derive(Debug)]

@@ -26,7 +26,6 @@ use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
 use crate::server::status::{Page, Paging, Query, tunnel_key};
 use crate::server::traffic;
-use alloc::collections::BTreeSet;
 use http::Method;
 
 /// The method, path and parser of each route. GET includes HEAD, `*` matches the rest of a path, and

@@ -4,7 +4,6 @@ use super::Request;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// A token bucket for each recently active tenant, stored as the time at which it is full (GCRA).
 #[derive(Default, Debug)]

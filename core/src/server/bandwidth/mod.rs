@@ -14,7 +14,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::protocols::rpc::Word;
-use core::time::Duration;
 use downloads::Downloads;
 use uploads::Uploads;
 

@@ -13,7 +13,6 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::server::message::CallId;
-use core::time::Duration;
 
 /// The buckets and queues of the recently active tenants.
 #[derive(Default, Debug)]

@@ -8,7 +8,6 @@ use crate::basics::prelude::*;
 use crate::basics::varint::narrow;
 use crate::protocols::rpc::Word;
 use crate::server::message::CallId;
-use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 
 /// The unfinished request bodies of tenants that have a limit.

@@ -7,7 +7,6 @@ use crate::protocols::head::{
 };
 use crate::protocols::http1::rules;
 use crate::server::settings::Settings;
-use core::net::IpAddr;
 use data_encoding::{BASE64, HEXLOWER};
 use http::{Method, Version};
 

@@ -23,7 +23,6 @@ use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
 use bytes::{Bytes, BytesMut};
-use core::net::SocketAddr;
 
 /// An HTTP/1 client connection.
 #[derive(Debug)]

@@ -8,8 +8,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::protocols::http1::server::Request;
 use crate::protocols::http2::{self, Buffered, StreamId};
-use alloc::collections::BTreeMap;
-use core::time::Duration;
 use http::Method;
 
 /// The requests of one connection that are waiting for their bodies. The bodies stay in the

@@ -6,7 +6,6 @@ use crate::basics::reason::Reason;
 use crate::server::certificates::{Entry, Page, STATES};
 use crate::server::node::Node;
 use crate::server::status::NODES_NAMED;
-use alloc::collections::{BTreeMap, BTreeSet};
 use serde::Serialize;
 
 /// The query for one page of certificates. Certificates with the same name share a page.

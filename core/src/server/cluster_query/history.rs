@@ -4,13 +4,12 @@
 //! the response names those whose latest entries may be missing.
 
 use super::{ClusterQuery, Context, Parameters, Refusal};
+use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::Cause;
 use crate::cluster::history::view::{AgentFilter, OfflineFilter, View, Window};
 use crate::routing::{AgentState, EndpointId, RouteKey};
 use crate::server::node::Node;
-use core::net::IpAddr;
-use core::time::Duration;
 use ipnet::IpNet;
 use serde::Serialize;
 

@@ -6,8 +6,6 @@ use crate::cluster::gossip::State;
 use crate::server::node::Node;
 use crate::server::status::{NodeRow, Paging};
 use crate::server::worker::Worker;
-use alloc::collections::BTreeMap;
-use core::net::SocketAddr;
 use serde::{Deserialize, Serialize};
 
 /// The query for the health of all nodes.

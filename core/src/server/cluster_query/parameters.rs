@@ -7,7 +7,6 @@ use crate::basics::varint::{narrow, wide};
 use crate::cluster::gossip::NodeId;
 use crate::cluster::management::tenant_name;
 use crate::server::status::Paging;
-use alloc::collections::BTreeMap;
 use core::ops::RangeInclusive;
 use core::str::FromStr;
 use percent_encoding::percent_decode_str;

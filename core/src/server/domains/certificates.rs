@@ -4,7 +4,6 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::server::certificates::{AcmeReport, Row};
-use core::time::Duration;
 
 /// The automatic certificates, as the node's ACME client last reported them.
 #[derive(Debug)]

@@ -13,7 +13,6 @@ pub(super) use checker::Checker;
 pub(super) use status::Standing;
 
 use crate::basics::prelude::*;
-use core::net::IpAddr;
 
 /// The DNS queries for one domain. All names are absolute, and have no trailing dot.
 #[derive(Clone, Debug)]

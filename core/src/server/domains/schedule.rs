@@ -4,7 +4,6 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use core::time::Duration;
 
 /// The planned and running checks. Recent and older domains take turns, and so do the owners within
 /// each group (round robin), so that no backlog delays another tenant's new domain.

@@ -11,7 +11,6 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::varint::{self, Cursor};
 use crate::protocols::head::Fields;
-use core::time::Duration;
 
 /// A user's login at one [`Site`].
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -2,7 +2,6 @@
 
 use super::Keys;
 use crate::basics::prelude::*;
-use core::time::Duration;
 
 /// What a node needs to start logins and to read sessions.
 #[derive(Clone, Debug)]

@@ -10,8 +10,6 @@ use crate::basics::wall::Wall;
 use crate::cluster::management::Registry;
 use crate::cluster::records::{self, Kind};
 use crate::routing::Peers;
-use alloc::collections::{BTreeMap, BTreeSet};
-use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// Collects the workers' reports, and writes the records that are out of date.

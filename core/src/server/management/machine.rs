@@ -22,7 +22,6 @@ use crate::server::directory_entry::Support;
 use crate::server::domains::{Answer, Checker, Lookup};
 use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
-use core::time::Duration;
 
 /// The managed objects of a node, and the requests that are in progress.
 #[derive(Debug)]

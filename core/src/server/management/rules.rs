@@ -10,7 +10,6 @@ use crate::basics::prelude::*;
 use crate::cluster::management::{Entry, owned_rules, owner};
 use crate::cluster::records::{Kind, NEVER, Record};
 use crate::interface::host::Port;
-use alloc::collections::BTreeMap;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 

@@ -10,7 +10,6 @@ use crate::basics::time::Instant;
 use crate::cluster::gossip::directory::weight_of;
 use crate::routing::{Place, RouteChange, Routes, Upstream};
 use crate::server::settings::Rebalance;
-use core::time::Duration;
 
 /// The rebalancer, which tracks the number of upstreams on each node.
 ///

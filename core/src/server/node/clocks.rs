@@ -5,8 +5,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
 use crate::interface::event::{Event, Events};
-use alloc::collections::BTreeMap;
-use core::time::Duration;
 
 /// The clocks of the cluster at one moment. All offsets are seconds ahead of this node's clock.
 #[derive(Debug)]

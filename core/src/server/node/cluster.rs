@@ -22,8 +22,6 @@ use crate::server::admin::{RequestId, Response};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Message, ToWorker};
 use bytes::Bytes;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The settings with which a node joins a cluster.
 #[derive(Clone, Debug)]

@@ -15,8 +15,6 @@ use crate::routing::{Peer, PeerHealth};
 use crate::server::admin::{Request, RequestId};
 use crate::server::management::{Error, Output};
 use crate::server::message::Enforced;
-use alloc::collections::BTreeMap;
-use core::time::Duration;
 
 /// The changes that have been made, and whose responses wait.
 #[derive(Debug)]

@@ -14,7 +14,6 @@ use crate::basics::time::Instant;
 use crate::interface::event::{Event, Events, StrandedCause};
 use crate::routing::{EndpointId, PeerHealth, Peers, Place, RouteKey, Routes, Upstream};
 use crate::server::settings::Settings;
-use core::time::Duration;
 
 /// The progress of a draining node's agents toward other nodes.
 #[derive(Default, Debug)]

@@ -12,7 +12,6 @@ use crate::routing::{AgentState, Ejection, Place, RouteKey, ShortKey, Upstream};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::details::HealthDetails;
 use crate::server::status::{EndpointRow, NodePart, Query};
-use core::time::Duration;
 
 /// The local tunnels that are unavailable, and the targets that workers have ejected.
 #[derive(Default, Debug)]

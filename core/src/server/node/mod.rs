@@ -68,7 +68,6 @@ use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
 use crate::interface::note::Note;
 use crate::routing::{Place, RouteChange, RouteKey, Routes};
-use alloc::collections::{BTreeMap, VecDeque};
 use balance::Balance;
 use clocks::{Clocks, SkewLog};
 use cluster::{Cluster, Event};

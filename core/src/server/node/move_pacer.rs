@@ -8,7 +8,6 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::RouteKey;
-use core::time::Duration;
 
 /// The endpoints whose agents have yet to be asked to move, and the unanswered requests.
 #[derive(Default, Debug)]

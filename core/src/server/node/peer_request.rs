@@ -15,7 +15,6 @@ use crate::protocols::http1::client;
 use crate::server::admin::RequestId;
 use crate::server::tunnel::CONSULT_PATH;
 use bytes::{Bytes, BytesMut};
-use core::net::SocketAddr;
 use http::Method;
 
 /// An HTTP request to another node, on a dedicated connection.

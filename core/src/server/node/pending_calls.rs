@@ -12,7 +12,6 @@ use crate::basics::time::Instant;
 use crate::routing::{Failure, RouteChange, RouteKey, Routes};
 use crate::server::message::{PendingCall, ToWorker};
 use crate::server::shares::Shares;
-use core::time::Duration;
 
 /// The calls that are waiting for their endpoint to get an upstream, and the state that determines
 /// how long each may wait.

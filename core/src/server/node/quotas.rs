@@ -13,7 +13,6 @@ use crate::interface::host::Action;
 use crate::routing::{Place, RouteChange, RouteKey, Routes};
 use crate::server::message::{Message, ToWorker};
 use crate::server::settings::Settings;
-use core::time::Duration;
 
 /// The quota usage of all workers of a node.
 #[derive(Default, Debug)]

@@ -8,8 +8,6 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::Fault;
 use crate::interface::note::{Missing, Note};
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The names in `cluster.join` and the addresses that they resolve to.
 #[derive(Default, Debug)]

@@ -11,8 +11,6 @@ use crate::cluster::records::{Kind, Push, Record};
 use crate::interface::event::Event;
 use crate::proxy::traffic::{Batch, Totals};
 use bytes::Bytes;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The transfer of the latest usage records from a node that is about to leave.
 #[derive(Default, Debug)]

@@ -6,8 +6,6 @@ use crate::basics::time::Instant;
 use crate::cluster::api::history::{Agent, Page, Unattributed};
 use crate::cluster::api::problems::{Affected, Problem};
 use crate::cluster::history::view::{AgentFilter, View, Window};
-use alloc::collections::BTreeSet;
-use core::time::Duration;
 
 /// Adds the addresses of recently refused connections that belong to no endpoint.
 pub(super) fn refused(list: &mut List, history: &View<'_>, now: Instant) {

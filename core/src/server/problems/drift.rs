@@ -4,7 +4,6 @@ use super::list::List;
 use crate::basics::prelude::*;
 use crate::cluster::api::problems::{Affected, Problem};
 use crate::server::node::Node;
-use alloc::collections::BTreeMap;
 
 /// The digest of what each configuration key has loaded on one node. Digests depend on secrets, so
 /// only other nodes may receive them.

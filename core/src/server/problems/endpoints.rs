@@ -9,8 +9,6 @@ use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
 use crate::server::traffic::Part;
-use alloc::collections::{BTreeMap, BTreeSet};
-use core::time::Duration;
 
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.
 pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &Part) -> usize {

@@ -18,7 +18,6 @@ use super::worker::Worker;
 use crate::basics::prelude::*;
 use crate::basics::varint::{narrow, wide};
 use crate::cluster::api::problems as api;
-use alloc::collections::{BTreeMap, BTreeSet};
 use list::List;
 use nodes::Renewal;
 use serde::{Deserialize, Serialize};

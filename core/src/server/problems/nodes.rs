@@ -8,7 +8,6 @@ use crate::server::certificates::Row;
 use crate::server::cluster_query::Context;
 use crate::server::cluster_query::overview::{Certificate, Health};
 use crate::server::node::Node;
-use alloc::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 /// An automatic certificate whose last order failed.

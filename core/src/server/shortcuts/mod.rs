@@ -21,7 +21,6 @@ use crate::protocols::http1::server::Request;
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutField;
 use crate::routing::{Place, RouteKey};
-use core::time::Duration;
 
 /// A request from a connection to its worker.
 #[derive(Debug)]

@@ -12,7 +12,6 @@ use crate::protocols::tunnel::shortcut::ShortcutField;
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent};
 use crate::server::connection::{Action, Connection, Role, Step};
 use bytes::{Buf as _, BytesMut};
-use core::time::Duration;
 
 /// One half of a splice, which is a pair of connections that relay each other's bytes. One half
 /// faces the agent, and the other faces the entry node.

@@ -6,8 +6,6 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::interface::host::Port;
 use crate::routing::{AgentState, EndpointId, RouteKey};
-use alloc::collections::{BTreeMap, BTreeSet};
-use core::net::SocketAddr;
 
 /// The control plane's additions to the result of a query.
 #[derive(Clone, Default, Debug)]

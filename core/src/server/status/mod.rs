@@ -23,8 +23,6 @@ use crate::cluster::gossip::{self, State};
 use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, PeerHealth};
 use bytes::Bytes;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// An operator's query to one node.
 #[derive(Clone, PartialEq, Eq, Debug)]

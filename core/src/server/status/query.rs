@@ -15,7 +15,6 @@ use crate::server::node::Node;
 use crate::server::node::revocations::Edit;
 use crate::server::tally::{LinkState, Tally};
 use crate::server::worker::Worker;
-use alloc::collections::{BTreeMap, BTreeSet};
 
 /// A query to one node, and the parts received so far.
 #[derive(Clone, Debug)]

@@ -7,7 +7,6 @@ use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, Sparse};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use core::time::Duration;
 
 /// Builds the objects of one response.
 pub(super) struct Writer<'a> {

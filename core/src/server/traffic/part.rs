@@ -7,9 +7,7 @@ use crate::proxy::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, Sta
 use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
-use alloc::collections::BTreeMap;
 use core::cmp::Ordering;
-use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// The traffic at one node, or the sum for several.

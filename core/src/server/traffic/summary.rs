@@ -9,7 +9,6 @@ use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{Rank, State};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
-use alloc::collections::BTreeMap;
 use serde::Serialize;
 
 /// The query for the cluster's traffic.

@@ -31,7 +31,6 @@ use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
 use crate::server::message::{CallId, Declaration};
 use crate::server::status::{ShortcutKind, TunnelRow};
-use core::net::SocketAddr;
 
 /// The server side of an agent's connection.
 #[derive(Debug)]

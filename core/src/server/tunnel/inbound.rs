@@ -27,7 +27,6 @@ use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::shortcuts::{self, AGENT_ADDRESS};
 use bytes::Bytes;
-use core::net::SocketAddr;
 
 /// A connection from another node, which becomes a link or carries a single query.
 #[derive(Debug)]

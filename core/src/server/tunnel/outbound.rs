@@ -20,7 +20,6 @@ use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::CallId;
 use crate::server::settings::Settings;
 use crate::server::shortcuts;
-use core::net::SocketAddr;
 
 /// A link from this worker to another node.
 #[derive(Debug)]

@@ -13,8 +13,6 @@ use crate::protocols::rpc;
 use crate::routing::{AgentState, RouteKey};
 use crate::server::access::Lease;
 use crate::server::admit::AgentOrigin;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// The endpoint that a tunnel serves, and the tunnel's health and token.
 #[derive(Debug)]

@@ -13,7 +13,6 @@ use crate::protocols::rpc::{self, Reset, Word};
 use crate::protocols::tunnel;
 use crate::server::admit::Admission;
 use crate::server::message::CallId;
-use core::time::Duration;
 use hashbrown::HashTable;
 
 /// The outgoing calls of one tunnel that are queued or in flight.

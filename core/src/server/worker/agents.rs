@@ -13,7 +13,6 @@ use crate::server::admit::{Admission, Admitted};
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
-use alloc::collections::BTreeSet;
 
 impl Worker {
     /// Converts a client connection into an agent connection after a registration on the proxy

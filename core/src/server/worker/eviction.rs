@@ -7,7 +7,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::server::connection::Inactivity;
-use core::time::Duration;
 
 /// A cached ranking of the best connections to evict.
 #[derive(Default, Debug)]

@@ -17,7 +17,6 @@ use crate::routing::{
     Upstream, Verdict,
 };
 use crate::server::message::{CallId, PendingCall};
-use core::time::Duration;
 
 /// A worker's view of the health of its targets.
 #[derive(Default, Debug)]

@@ -20,8 +20,6 @@ use crate::routing::{EndpointId, Place};
 use crate::server::admit::Admitted;
 use crate::server::connection::Action;
 use crate::server::message::ToNode;
-use core::net::IpAddr;
-use core::time::Duration;
 
 /// What an agent's connection reports to its worker.
 #[derive(Debug)]

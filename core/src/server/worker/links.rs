@@ -18,8 +18,6 @@ use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
 use crate::server::message::{CallId, ToNode};
 use crate::server::tally::LinkState;
 use crate::server::tunnel::outbound::OutboundLink;
-use core::net::SocketAddr;
-use core::time::Duration;
 
 /// A worker's view of the other nodes, and its links to them.
 #[derive(Default, Debug)]

@@ -57,7 +57,6 @@ use crate::proxy::traffic::Meter;
 use crate::routing::{Loads, RouteKey, Routes};
 use authorizer::{Authorizer, Context};
 use connections::{Connections, Entry, Kind, QuotaState};
-use core::time::Duration;
 use drain::Lifecycle;
 use eviction::EvictionCandidates;
 use health::Health;

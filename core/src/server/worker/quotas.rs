@@ -14,7 +14,6 @@ use crate::routing::RouteKey;
 use crate::server::admit::RESERVE;
 use crate::server::check::{Decision, TENANT_RATE};
 use crate::server::message::ToNode;
-use core::net::IpAddr;
 
 impl Worker {
     /// Asks the control plane to check a new connection against the per-address connection quota,

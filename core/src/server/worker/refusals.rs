@@ -8,7 +8,6 @@ use crate::basics::throttle::Throttle;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
 use crate::interface::note::Note;
-use core::time::Duration;
 
 /// The log throttles for refusals: one per port and reason, per endpoint rule and reason, and per
 /// quota.

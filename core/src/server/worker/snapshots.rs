@@ -8,7 +8,6 @@ use crate::cluster::management::Registry;
 use crate::routing::{EndpointId, RouteKey};
 use crate::server::message::{Enforced, ToNode};
 use crate::server::snapshot::Snapshot;
-use core::time::Duration;
 
 impl Worker {
     /// Replaces the configuration for all future requests, also on open connections.

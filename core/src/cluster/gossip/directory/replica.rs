@@ -4,7 +4,6 @@ use super::ring::{Ring, RingLimits};
 use super::{Op, wire_bytes};
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use alloc::collections::BTreeMap;
 use alloc::collections::btree_map::Entry;
 use core::ops::Bound;
 use thiserror::Error;

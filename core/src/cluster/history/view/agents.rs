@@ -8,7 +8,6 @@ use crate::cluster::history::entry::{Agent, Kind, TokenTimes};
 use crate::cluster::history::summary::OpenEntry;
 use crate::cluster::history::{Millis, millis};
 use crate::routing::{AgentState, EndpointId};
-use core::time::Duration;
 use data_encoding::HEXLOWER;
 use ipnet::IpNet;
 

@@ -5,7 +5,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use core::time::Duration;
 
 /// An offline endpoint whose last agent did not shut down cleanly, or has since been refused.
 pub(crate) struct Loss<'a> {

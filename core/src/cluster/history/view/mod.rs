@@ -26,7 +26,6 @@ use crate::routing::{EndpointId, TenantFilter};
 use core::cmp::Reverse;
 use core::ops::{Bound, Deref};
 use core::str::FromStr;
-use core::time::Duration;
 
 /// The history of one tenant's endpoints, or of all endpoints.
 pub(crate) struct View<'a> {

@@ -10,7 +10,6 @@ use crate::cluster::history::strangers::{RETENTION, Series, Stranger};
 use crate::cluster::history::summary::Summary;
 use crate::routing::EndpointId;
 use alloc::collections::{BTreeMap, BTreeSet, btree_map};
-use core::net::IpAddr;
 
 type Row = api::Unattributed<Cause>;
 

@@ -23,7 +23,6 @@ use crate::basics::time::Instant;
 use crate::interface::event::Event;
 use crate::routing::{EndpointId, TenantFilter};
 use blake2::{Blake2s256, Digest as _};
-use core::time::Duration;
 use queue::Queue;
 
 /// One attempt to deliver an event. The driver reports its result with

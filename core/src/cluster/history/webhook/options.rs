@@ -6,7 +6,6 @@ use crate::cluster::history::entry::Kind;
 use crate::cluster::history::log::Log;
 use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
-use core::time::Duration;
 
 /// The settings of the webhook.
 #[derive(Clone, PartialEq, Eq, Default, Debug)]

@@ -9,7 +9,6 @@ use crate::basics::wall::Wall;
 use crate::cluster::management::{Registry, epoch};
 use crate::cluster::records::{self, Kind, WriteError};
 use crate::proxy::traffic::{Batch, Totals};
-use core::time::Duration;
 
 /// The usage that a node has counted but not written yet.
 ///

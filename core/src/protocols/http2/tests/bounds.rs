@@ -6,7 +6,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::http2::frame::{Code, END_HEADERS, Kind};
 use crate::protocols::http2::server::{Action, Input};
-use core::time::Duration;
 
 #[test]
 fn reset_stream_counts_against_the_limit_until_its_request_is_aborted() {

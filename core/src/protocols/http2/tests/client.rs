@@ -11,7 +11,6 @@ use crate::protocols::http2::client::{Action, Input, Machine};
 use crate::protocols::http2::frame::{ACK, Code, END_STREAM, HEAD_BYTES, Head, Kind, number};
 use crate::protocols::http2::hpack::{Decoder, Encoder};
 use bytes::BytesMut;
-use core::time::Duration;
 
 struct Rig {
     machine: Machine,

@@ -7,7 +7,6 @@ use crate::basics::reason::Reason;
 use crate::protocols::http2::ending::SHUTDOWN_PING;
 use crate::protocols::http2::frame::{ACK, Code, END_STREAM, Kind, number};
 use crate::protocols::http2::server::{Action, Input};
-use core::time::Duration;
 
 #[test]
 fn aborted_response_is_reset_without_end_stream() {

@@ -12,7 +12,6 @@ use crate::protocols::http2::frame::{self, Code, END_HEADERS, END_STREAM, HEAD_B
 use crate::protocols::http2::hpack::{Decoder, Encoder};
 use crate::protocols::http2::server::{Action, Input, Machine};
 use bytes::BytesMut;
-use core::time::Duration;
 use http::{Method, StatusCode};
 
 pub(super) type List<'a> = &'a [(&'a str, &'a str)];

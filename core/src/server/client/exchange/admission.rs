@@ -17,7 +17,6 @@ use crate::server::client::Client;
 use crate::server::connection::Action;
 use crate::server::login::Error;
 use crate::server::login::flow::Outcome;
-use core::net::IpAddr;
 use http::{Method, Version};
 
 /// An HTTP request or a TCP connection for an endpoint, until it is admitted.

@@ -7,7 +7,6 @@ use crate::protocols::head::ResponseHead;
 use crate::routing::EndpointId;
 use crate::server::admit::TcpRequest;
 use crate::server::client::Client;
-use core::time::Duration;
 
 #[derive(Debug)]
 pub(super) enum Stage {

@@ -10,7 +10,6 @@ use crate::basics::prelude::*;
 use crate::cluster::gossip::{self, NOTE_PROGRAM};
 use crate::routing::EndpointId;
 use crate::server::directory_entry::DirectoryEntry;
-use alloc::collections::{BTreeMap, BTreeSet};
 
 /// The entries that this node publishes in its gossip directory.
 #[derive(Debug, Default)]

@@ -4,7 +4,6 @@ use crate::access::auth::index::{Change, Index};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::prelude::*;
 use crate::server::status::{Listing, Paging, listing};
-use alloc::collections::BTreeSet;
 use core::ops::Bound;
 
 /// The active and the expired revocations. Only the removal of an address scans the list.

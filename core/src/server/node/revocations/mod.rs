@@ -18,7 +18,6 @@ use crate::interface::host::Port;
 use crate::interface::note::Note;
 use crate::routing::EndpointId;
 use crate::server::directory_entry::DirectoryEntry;
-use alloc::collections::{BTreeSet, VecDeque};
 use legacy::LegacyEntries;
 use list::{List, REVOCATIONS_MAX, REVOCATIONS_WARNING};
 

@@ -16,7 +16,6 @@ use crate::server::node::Node;
 use crate::server::node::confirmations::Outcome;
 use crate::server::status::details::{Details, Receipt};
 use crate::server::status::{Paging, Report, listing};
-use alloc::collections::BTreeSet;
 
 /// An operator's change to the revocations.
 #[derive(Clone, Debug)]

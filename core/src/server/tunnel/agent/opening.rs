@@ -24,7 +24,6 @@ use crate::server::connection::Action;
 use crate::server::shortcuts;
 use crate::server::tunnel::handshake;
 use bytes::BytesMut;
-use core::net::SocketAddr;
 
 impl AgentConnection {
     /// Processes the events of the handshake.

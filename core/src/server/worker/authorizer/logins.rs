@@ -17,8 +17,6 @@ use crate::server::login::{Error, Failure};
 use crate::server::message::ToDriver;
 use crate::server::shares::Shares;
 use crate::server::snapshot::Snapshot;
-use core::net::IpAddr;
-use core::time::Duration;
 
 /// The state that a worker keeps for logins. A restart loses only the codes being redeemed.
 #[derive(Debug)]

@@ -28,7 +28,6 @@ use crate::server::message::{Message, ToDriver, ToNode, ToVerifier};
 use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
 use crate::server::tunnel::agent::AgentConnection;
-use alloc::collections::{BTreeSet, VecDeque};
 use holders::Holders;
 use logins::Logins;
 use postdated::Postdated;

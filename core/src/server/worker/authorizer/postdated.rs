@@ -4,7 +4,6 @@ use crate::access::auth::index::CLOCK_SKEW;
 use crate::access::auth::principal::Principal;
 use crate::access::auth::{Grant, Revocation, Revoked, RevokedName};
 use crate::basics::prelude::*;
-use alloc::collections::{BTreeMap, VecDeque};
 
 /// Recent tokens whose issue time was in the future, by issuer, each with the time of its
 /// verification.

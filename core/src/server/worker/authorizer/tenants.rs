@@ -16,7 +16,6 @@ use crate::routing::EndpointId;
 use crate::server::connection::Connection as _;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
-use alloc::collections::BTreeSet;
 
 impl Authorizer {
     /// Records that a connection has presented a valid token, at no cost per request.
