@@ -87,14 +87,6 @@ impl Rules {
         let in_file = self.index.first_wildcard(name).and_then(|at| self.file.get(at));
         let wider = in_file.or_else(|| self.managed.get(&[name.split_once('-')?.0, "-*"].concat()));
         let wider = wider.filter(|_| rule.endpoint.is_single())?;
-        let is_kept = |it: Restriction| {
-            rule.restrictions().any(|own| own == it || own.is_credential() && it.is_credential())
-        };
-        let name_of = |it: Restriction| {
-            if it == Restriction::Requests { "methods or paths" } else { it.name() }
-        };
-        let mut lost: Vec<_> =
-            wider.restrictions().filter(|it| !is_kept(*it)).map(name_of).collect();
         let denies = |it: &IpNet| {
             rule.deny_networks
                 .iter()
@@ -103,8 +95,16 @@ impl Rules {
         let keeps = |set: &NetworkSet| {
             rule.deny_networks.contains(set) || set.networks().iter().all(denies)
         };
-        lost.extend((!wider.deny_networks.iter().all(keeps)).then_some("denylist"));
-        let (lost, wider) = (lost.join(" and "), wider.endpoint.as_str());
+        let credentials = |of: &Rule| of.restrictions().find(|it| it.is_credential());
+        let lost = [
+            credentials(wider).filter(|_| credentials(rule).is_none()).map(Restriction::name),
+            (rule.networks.is_empty() && !wider.networks.is_empty()).then_some("networks"),
+            (!wider.deny_networks.iter().all(keeps)).then_some("denylist"),
+            (rule.methods.is_empty() && !wider.methods.is_empty()).then_some("methods"),
+            (rule.paths.is_empty() && !wider.paths.is_empty()).then_some("paths"),
+        ];
+        let (lost, wider) =
+            (lost.into_iter().flatten().collect::<Vec<_>>().join(" and "), wider.endpoint.as_str());
         (!lost.is_empty()).then(|| {
             format!("the rule for {name} replaces the rule for {wider}, and drops its {lost}")
         })
