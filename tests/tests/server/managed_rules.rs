@@ -53,6 +53,21 @@ fn values_are_split_and_cleaned_as_in_flags() {
 }
 
 #[test]
+fn rule_that_only_denies_networks_applies_in_addition_to_other_rules() {
+    let (password, all) = (r#"{"users": ["ann:x"]}"#, r#"{"deny-networks": "0.0.0.0/0"}"#);
+    for (wide, own, expected) in [
+        (password, r#"{"deny-networks": "203.0.113.5"}"#, 401),
+        (password, all, 403),
+        (all, password, 403),
+    ] {
+        let rig = &mut node(0);
+        ok(rig, "PUT /rules/acme-*", wide);
+        ok(rig, "PUT /rules/acme-x", own);
+        assert_eq!(ask(rig, &get("acme-x.pico.test")), expected, "{wide} {own}");
+    }
+}
+
+#[test]
 fn public_paths_and_preflights_need_no_credentials() {
     const PREFLIGHT: &str = "origin: https://a.test\r\naccess-control-request-method: PUT\r\n";
     let rig = &mut node(0);

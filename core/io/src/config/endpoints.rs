@@ -18,7 +18,7 @@ use pico_core::internal::rules::{
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_saphyr::Spanned;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -34,8 +34,6 @@ pub(crate) struct EndpointsFile {
 #[derive(Default, Debug)]
 struct Parsed {
     rules: Vec<Rule>,
-    /// The indexes of the rules that only deny networks.
-    bans: BTreeSet<usize>,
     hosts: Hosts,
     /// The users file of each rule that has one, by the rule's index.
     users_files: BTreeMap<usize, UsersPath>,
@@ -101,11 +99,15 @@ impl EndpointsFile {
             let report = |why: &str| {
                 log::file_unusable(DENY_FILE, "the previous networks remain denied", why);
             };
-            unusable += u64::from(list.poll(|_| has_new_list = true, report));
+            let apply = |_| {
+                log::file_reloaded(DENY_FILE, None);
+                has_new_list = true;
+            };
+            unusable += u64::from(list.poll(apply, report));
         }
         if self.reload_users() || has_new_list || change == Some(Change::Applied) {
             apply(self.rules());
-            if !self.parsed.is_unusable() {
+            if !self.parsed.is_unusable() && (change.is_some() || !has_new_list) {
                 log::endpoints_reloaded();
                 self.warnings().iter().for_each(|warning| log::suspicious_setting(warning));
             }
@@ -167,9 +169,7 @@ impl Parsed {
                 rules[*index].deny_networks.push(list.get());
             }
         }
-        let mut is_ban = (0..).map(|index| self.bans.contains(&index));
-        let (bans, rules) = rules.into_iter().partition(|_| is_ban.next() == Some(true));
-        Rules::new(rules, self.hosts.clone()).with_bans(bans)
+        Rules::new(rules, self.hosts.clone())
     }
 }
 
@@ -248,9 +248,7 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
         let Some((rule, users)) = value.read(file, endpoint, requires_tokens, &mut flaws) else {
             continue;
         };
-        if is_ban {
-            parsed.bans.insert(parsed.rules.len());
-        } else {
+        if !is_ban {
             index.push(&rule.endpoint);
             patterns.push(rule.endpoint.clone());
         }
@@ -261,7 +259,7 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             }
             parse_each(DENY_FILE, given, &mut flaws, |named| parsed.add_denylist(file, named));
         }
-        parsed.rules.push(rule);
+        parsed.rules.push(Rule { is_ban, ..rule });
     }
     parsed.warnings = flaws.warnings(file);
     flaws.into_result(file).map(|()| parsed)

@@ -28,7 +28,7 @@ pub fn rules_digest(all: &Rules) -> Option<String> {
             singles.insert(one);
         }
     }
-    singles.extend(all.bans.iter().map(|ban| rule_digest(ban, &mut lists) + " ban"));
+    singles.extend(all.bans.iter().map(|ban| rule_digest(ban, &mut lists)));
     let wildcards = all.hosts.wildcards().map(|(name, id)| format!("*.{name} {id}"));
     let hosts: BTreeSet<_> =
         all.hosts.exact().map(|(name, id)| format!("{name} {id}")).chain(wildcards).collect();
@@ -46,6 +46,7 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
         paths,
         networks,
         deny_networks,
+        is_ban,
         passthrough,
     } = rule;
     let access = match authentication {
@@ -70,7 +71,11 @@ fn rule_digest(rule: &Rule, lists: &mut BTreeMap<usize, String>) -> String {
     }
     for networks in deny_networks.iter().map(NetworkSet::networks) {
         let compute = || digest(&networks.iter().map(ToString::to_string).collect());
-        sum = digest(&json!([sum, lists.entry(networks.as_ptr().addr()).or_insert_with(compute)]));
+        sum = digest(&json!([
+            sum,
+            is_ban,
+            lists.entry(networks.as_ptr().addr()).or_insert_with(compute)
+        ]));
     }
     sum
 }

@@ -194,6 +194,7 @@ impl RuleKeys {
             paths: parse_each("paths", paths, values::path)?,
             networks: parse_each("networks", networks, values::network)?,
             deny_networks: Vec::from_iter((!denied.is_empty()).then(|| NetworkSet::new(denied))),
+            is_ban: self.is_ban(),
             passthrough: *passthrough,
         };
         if *access == Some(AccessMode::Token) && !requires_tokens {
@@ -207,10 +208,17 @@ impl RuleKeys {
         }
     }
 
+    fn is_ban(&self) -> bool {
+        let rest = Self { deny_networks: Vec::new(), conflict: false, ..self.clone() };
+        !self.deny_networks.is_empty() && rest == Self::default()
+    }
+
     /// Returns the rule that admits only what both rules admit, or `None` if no client remains.
     pub(crate) fn narrow(self, other: Self) -> Option<Self> {
         use AccessMode::{Basic, Login, Public, Token};
         let (access, users, allow) = match (self.access, other.access) {
+            // A ban leaves a wider rule in effect, which can have any restriction.
+            _ if self.is_ban() != other.is_ban() => return None,
             (Some(Basic), Some(Basic)) => {
                 let is_common =
                     |(name, hash): &(String, String)| other.users.get(name) == Some(hash);

@@ -33,6 +33,8 @@ pub struct Rule {
     pub networks: Vec<IpNet>,
     /// The client networks that are refused, even if `networks` allows them.
     pub deny_networks: Vec<NetworkSet>,
+    /// Whether the rule only denies networks. It then applies in addition to any other rule.
+    pub is_ban: bool,
     /// Whether TLS connections pass through to the service (`spec/passthrough.md`).
     pub passthrough: bool,
 }
@@ -68,6 +70,7 @@ impl Rule {
             paths: Vec::new(),
             networks: Vec::new(),
             deny_networks: Vec::new(),
+            is_ban: false,
             passthrough: false,
         }
     }

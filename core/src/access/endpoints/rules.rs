@@ -26,12 +26,14 @@ pub struct Rules {
 impl Rules {
     /// Creates the rules of a file. For each endpoint, the first matching rule applies.
     pub fn new(file: Vec<Rule>, hosts: Hosts) -> Self {
+        let (bans, file): (Vec<_>, Vec<_>) = file.into_iter().partition(|rule| rule.is_ban);
         let mut index = PatternIndex::default();
         for rule in &file {
             index.push(&rule.endpoint);
         }
         let has_passthrough = file.iter().any(|rule| rule.passthrough);
-        Self { file: file.into(), index: index.into(), has_passthrough, hosts, ..Self::default() }
+        let (file, index, bans) = (file.into(), index.into(), bans.into());
+        Self { file, index, bans, managed: SharedMap::default(), has_passthrough, hosts }
     }
 
     /// Returns the file's rules, without those that only deny networks.
@@ -39,15 +41,10 @@ impl Rules {
         &self.file
     }
 
-    /// Adds rules that only deny networks.
-    #[must_use]
-    pub fn with_bans(self, bans: Vec<Rule>) -> Self {
-        Self { bans: bans.into(), ..self }
-    }
-
     /// Iterates over the rules that only deny networks, and that match `endpoint`.
     pub(crate) fn bans(&self, endpoint: &EndpointId) -> impl Iterator<Item = &Rule> {
-        self.bans.iter().filter(|ban| ban.endpoint.fits(endpoint))
+        let managed = managed_for(&self.managed, endpoint.as_str()).filter(|rule| rule.is_ban);
+        self.bans.iter().filter(|ban| ban.endpoint.fits(endpoint)).chain(managed)
     }
 
     /// Returns the file's rules followed by the `managed` ones.
@@ -63,7 +60,8 @@ impl Rules {
 
     /// Returns the rule that applies to `endpoint`.
     pub fn of(&self, endpoint: &EndpointId) -> Option<&Rule> {
-        self.in_file(endpoint.as_str()).or_else(|| find_managed(&self.managed, endpoint.as_str()))
+        self.in_file(endpoint.as_str())
+            .or_else(|| managed_for(&self.managed, endpoint.as_str()).find(|rule| !rule.is_ban))
     }
 
     /// Returns the file's first rule that matches all endpoints that an ID or pattern matches.
@@ -75,18 +73,16 @@ impl Rules {
     pub fn gaps(&self, rule: &Rule) -> Option<String> {
         let name = rule.endpoint.as_str();
         if let Some(bare) = name.strip_suffix("-*") {
-            let is_open = self.of(&bare.parse().ok()?).is_none();
-            return (is_open
-                && (rule.restrictions().next().is_some() || !rule.deny_networks.is_empty()))
-            .then(|| {
-                format!(
-                    "the rule for {name} does not apply to {bare}; add a rule for that endpoint"
-                )
-            });
+            let id = bare.parse().ok()?;
+            let is_open =
+                if rule.is_ban { self.bans(&id).next().is_none() } else { self.of(&id).is_none() };
+            let why = format!("the rule for {name} does not apply to {bare}; add a rule for it");
+            return (is_open && (rule.is_ban || rule.restrictions().next().is_some()))
+                .then_some(why);
         }
         let in_file = self.index.first_wildcard(name).and_then(|at| self.file.get(at));
         let wider = in_file.or_else(|| self.managed.get(&[name.split_once('-')?.0, "-*"].concat()));
-        let wider = wider.filter(|_| rule.endpoint.is_single())?;
+        let wider = wider.filter(|it| rule.endpoint.is_single() && !rule.is_ban && !it.is_ban)?;
         let denies = |it: &IpNet| {
             rule.deny_networks
                 .iter()
@@ -142,10 +138,12 @@ impl Rules {
     }
 }
 
-/// Returns the managed rule for an endpoint ID: its own, or else the one for `NAME-*`.
-pub(crate) fn find_managed<'a>(rules: &'a SharedMap<Rule>, endpoint: &str) -> Option<&'a Rule> {
-    if rules.is_empty() {
-        return None;
-    }
-    rules.get(endpoint).or_else(|| rules.get(&[endpoint.split_once('-')?.0, "-*"].concat()))
+/// Iterates over the managed rules for an endpoint ID: its own, and the one for `NAME-*`.
+pub(crate) fn managed_for<'a>(
+    rules: &'a SharedMap<Rule>,
+    endpoint: &str,
+) -> impl Iterator<Item = &'a Rule> + use<'a> {
+    let shared = || rules.get(&[endpoint.split_once('-')?.0, "-*"].concat());
+    let found = if rules.is_empty() { [None, None] } else { [rules.get(endpoint), shared()] };
+    found.into_iter().flatten()
 }

@@ -3,7 +3,7 @@
 use super::{Scope, TenantLimits, owner};
 use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::Rule;
-use crate::access::endpoints::rules::find_managed;
+use crate::access::endpoints::rules::managed_for;
 use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
 use crate::routing::EndpointId;
@@ -80,7 +80,7 @@ impl Registry {
 
     /// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.
     pub fn rule(&self, endpoint: &str) -> Option<&Rule> {
-        find_managed(&self.rules, endpoint)
+        managed_for(&self.rules, endpoint).next()
     }
 
     /// Returns whether an endpoint belongs to a suspended tenant.

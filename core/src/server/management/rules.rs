@@ -178,14 +178,15 @@ fn view(
 ) -> Result<Map<String, Value>, Error> {
     let mut common = common(&entry);
     let mut rule = entry.object.ok_or_else(|| missing(key))?;
-    let overridden = tx.node.snapshot.rules.in_file(key).is_some();
-    common.warnings.extend(overridden.then(|| OVERRIDDEN.into()));
     let requires_tokens = tx.node.settings.tokens.contains(&Port::Proxy);
-    let active =
-        EndpointPattern::parse(key).ok().and_then(|it| rule.compile(it, requires_tokens).ok());
-    common
-        .warnings
-        .extend(active.filter(|_| !overridden).and_then(|it| tx.node.snapshot.rules.gaps(&it)));
+    let (pattern, rules) = (EndpointPattern::parse(key).ok(), &tx.node.snapshot.rules);
+    let active = pattern.and_then(|it| rule.compile(it, requires_tokens).ok());
+    let overridden = rules.in_file(key).is_some() && !active.as_ref().is_some_and(|it| it.is_ban);
+    common.warnings.extend(if overridden {
+        Some(OVERRIDDEN.into())
+    } else {
+        active.and_then(|it| rules.gaps(&it))
+    });
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();
     common.warnings.extend(lacks_provider.then(|| NO_PROVIDER.into()));
     common.warnings.extend(KEYS.iter().flat_map(|key| key.warnings(&mut rule)));

@@ -85,7 +85,12 @@ fn set(name: &str, matches: &ArgMatches, session: &mut Session) -> Result<(), Fa
     // Editing the JSON keeps the restrictions that only a later version of Pico knows.
     let Rule(mut rule) = current.as_ref().map(parse).transpose()?.unwrap_or_default();
     let had_users = rule.contains_key("users") || rule.contains_key("allow");
+    let had_denylist = rule.contains_key("deny-networks");
     edit(&mut rule, matches)?;
+    if had_denylist && !key_names().any(|key| rule.get(key).is_some_and(|it| *it != false)) {
+        let why = format!("an empty rule would replace a wider one; run pico rule delete {name}");
+        return Err(Refusal(why).into());
+    }
     if rule.is_empty() {
         let why = format!("nothing changed, because {name} has no rule; see pico rule list");
         return Err(Refusal(why).into());
