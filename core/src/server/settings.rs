@@ -88,6 +88,11 @@ impl Default for Rebalance {
 }
 
 impl Settings {
+    /// Returns the endpoint that `host` names under the public URL.
+    pub(super) fn endpoint_at(&self, host: &str) -> Option<crate::routing::EndpointId> {
+        self.public_url.as_ref()?.endpoint(host.as_bytes())?.ok()
+    }
+
     /// Returns whether `peer` is a trusted proxy.
     pub(super) fn trusts(&self, peer: IpAddr) -> bool {
         let peer = peer.to_canonical();

@@ -146,6 +146,9 @@ fn credential_reaches_below_no_name_of_another_tenant() {
         let at = create_as(rig, &token, &format!(r#"{{"endpoints": ["{pattern}"]}}"#));
         assert_eq!(response(rig, at).0, expected, "{pattern}");
     }
+    for line in ["PUT /rules/acme-x.pico.test", "POST /revocations?endpoint=acme-x.pico.test"] {
+        assert_eq!(call(rig, line, "{}").0, 400, "a host name is no endpoint");
+    }
     let at = rig.accept(0, Port::Admin);
     rig.receive(at, request(&token).replace("/tenants/acme", "/rules/acme-x.bob").as_bytes());
     assert_eq!(status(rig, at), 403);
@@ -238,6 +241,7 @@ fn revocation_that_evidently_misses_its_target_is_refused() {
         "subject=mailto:ann@example.com",
         "subject=%E2%80%9Cann@example.com%E2%80%9D",
         &id,
+        &format!("subject={}", path.rsplit('/').next().unwrap()),
     ] {
         assert_eq!(call(rig, &format!("POST /revocations?{query}"), "").0, 400, "{query}");
         ok(rig, &format!("POST /revocations?{query}&issuer=a"), "");

@@ -60,7 +60,7 @@ fn rule_that_only_denies_networks_applies_in_addition_to_other_rules() {
         (password, all, 403),
         (all, password, 403),
     ] {
-        let rig = &mut node(0);
+        let rig = &mut public_node(0);
         ok(rig, "PUT /rules/acme-*", wide);
         ok(rig, "PUT /rules/acme-x", own);
         assert_eq!(ask(rig, &get("acme-x.pico.test")), expected, "{wide} {own}");

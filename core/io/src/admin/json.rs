@@ -330,3 +330,11 @@ fn hex(boot: Boot) -> String {
 fn millis(span: Duration) -> f64 {
     (span.as_secs_f64() * 1e6).round() / 1e3
 }
+
+impl Revocation {
+    /// Returns whether the revocation applies for ever, regardless of `until`.
+    #[doc(hidden)]
+    pub const fn is_permanent(&self) -> bool {
+        self.until.saturating_sub(self.at) >= pico_core::internal::revocations::PERMANENT
+    }
+}

@@ -258,7 +258,7 @@ fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Res
         None => "the connections that used the revoked tokens".into(),
     };
     let until = Clock::utc(revocation.until.into()).unwrap_or_default();
-    let expires = if revocation.until.saturating_sub(revocation.at) >= PERMANENT {
+    let expires = if revocation.is_permanent() {
         "never".into()
     } else {
         format!("{until}; a token that outlasts the revocation becomes valid again")

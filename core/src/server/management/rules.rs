@@ -43,6 +43,9 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let pattern = named(tx)?;
     let key = pattern.as_str();
     let mut entry = read(tx, key);
+    if let Some(id) = tx.node.settings.endpoint_at(key).filter(|_| entry.object.is_none()) {
+        return Err(Error::invalid("endpoint", format!("expected {id}, not its host name")));
+    }
     tx.check_conditions(&entry)?;
     let current = tx.is_patch().then(|| view(tx, key, entry.clone())).transpose()?;
     let mut body = tx.body(&current)?;

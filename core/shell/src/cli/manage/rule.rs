@@ -165,6 +165,9 @@ fn edit_users(users: &mut Vec<String>, matches: &ArgMatches) -> Result<(), Failu
         users.remove(position.ok_or_else(|| Refusal(why.into()))?);
     }
     for user in &texts(matches, "user").into_iter().map(clean_user).collect::<Vec<_>>() {
+        if user.split_once(',').is_some_and(|(a, b)| a.contains(':') && b.contains(':')) {
+            warn("--user: the comma is part of the password; repeat the flag for several users");
+        }
         users.retain(|line| user_name(line) != user_name(user));
         let password = (!user.contains(':')).then(|| ask_password(user)).transpose()?;
         users.push(password.map_or_else(|| user.into(), |it| format!("{user}:{it}")));

@@ -103,8 +103,9 @@ pub(super) fn revocations(fetch: Fetch<'_>, limit: Limit, width: Width) -> io::R
     list(fetch, limit, width, table, |table, found: Revocations| {
         for one in found.revocations {
             let date = |seconds| Clock::utc(u64::from(seconds)).unwrap_or_default();
+            let until = if one.is_permanent() { "never".into() } else { date(one.until) };
             let issuer = one.issuer.unwrap_or_else(|| "*".into());
-            table.row([one.of, one.name, date(one.at), date(one.until), issuer]);
+            table.row([one.of, one.name, date(one.at), until, issuer]);
         }
         Page { total: found.total, next: found.next, complete: true }
     })

@@ -45,9 +45,14 @@ impl Node {
     /// Makes an operator's change, and responds once it is in effect.
     pub(in crate::server::node) fn edit_revocations(&mut self, request: &Request, mut edit: Edit) {
         if let Edit::Add { revocation, .. } = &mut edit {
-            if let Some(why) = misspelling(revocation, &self.snapshot.registry) {
-                let why =
-                    format!("nothing was revoked: {why}, or name an issuer to keep this spelling");
+            let meant = self
+                .settings
+                .endpoint_at(&revocation.name.text())
+                .filter(|_| !revocation.of.has_issuer());
+            let why = misspelling(revocation, &self.snapshot.registry)
+                .map(|why| why + ", or name an issuer to keep this spelling");
+            if let Some(why) = why.or(meant.map(|id| format!("expected {id}, not its host name"))) {
+                let why = format!("nothing was revoked: {why}");
                 return self.respond(request.id, refusal(Reason::InvalidQuery, &why));
             }
             *revocation = self.clocks().postdate(revocation);
@@ -126,6 +131,13 @@ impl Node {
                     revocation.of == Revoked::Subject && revocation.name.text().contains('@');
                 if is_address && self.oldest_version().is_some_and(|it| it < [0, 1, 4]) {
                     receipt.warnings.push(EXACT_CASE.into());
+                }
+                let named = list.named(revocation.of, &revocation.name);
+                if named
+                    .iter()
+                    .any(|it| it.until > revocation.until && revocation.lapses_at() < u64::MAX)
+                {
+                    receipt.warnings.push(OUTLASTED.into());
                 }
                 let worst = clocks.skews().max_by_key(|skew| skew.seconds.abs());
                 receipt.warnings.extend(worst.map(|it| it.describe() + "; synchronize the clocks"));
@@ -211,8 +223,9 @@ fn misspelling(Revocation { of, name, .. }: &Revocation, objects: &Registry) -> 
         // Identity providers put prefixes such as `system:` in subjects.
         _ if text.contains(':') && !text.starts_with("mailto:") => return None,
         Revoked::Subject if objects.tenant(&lowercase).is_some() => &lowercase,
-        Revoked::Token if text != lowercase && objects.credentials.iter().any(|it| is_id(it.0)) => {
-            &lowercase
+        _ if objects.credentials.iter().any(|it| is_id(it.0)) => {
+            let is_right = *of == Revoked::Token && text == lowercase;
+            return (!is_right).then(|| format!("revoke the token {lowercase} instead"));
         }
         Revoked::Subject if plain.contains('@') => plain,
         Revoked::Token | Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => {
@@ -247,6 +260,7 @@ const ISOLATED: &str = "this node cannot join the cluster, so the other nodes la
     repeat it on one of them, and see pico status";
 const EXACT_CASE: &str = "nodes older than 0.1.4 compare addresses exactly: upgrade them, or also \
     revoke the address in lowercase and as its provider spells it";
+const OUTLASTED: &str = "an earlier revocation of this name lasts longer: see pico revoke remove";
 const FULL: &str = "nothing was revoked, because the revocation list is full: remove entries with \
     pico revoke remove, or rotate the signing key";
 const NOT_REVOKED: &str =
