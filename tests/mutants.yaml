@@ -2063,10 +2063,10 @@
   find: "!claim.is(is, claims)"
   replace: "!claim.is(is, claims) && false"
   killed-by: { tests: [e2e::token_checks] }
-- name: rule-trusts-unverified-claims
-  file: core/io/src/auth/policy.rs
-  find: "Err(why) => Err(why),"
-  replace: "Err(_) => rule.grant(claimed, occasion),"
+- name: token-needs-no-valid-signature
+  file: core/io/src/auth/keys.rs
+  find: ".ok_or(Unverified::Signature)"
+  replace: ".or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok()).ok_or(Unverified::Signature)"
   killed-by: { tests: [e2e::token_checks] }
 - name: expired-token-is-accepted
   file: core/io/src/auth/policy.rs
