@@ -1,4 +1,4 @@
-//! The items of `alloc` and `core` that most modules need.
+//! The items of `alloc`, `core` and `bytes` that most modules need.
 
 pub(crate) use alloc::borrow::ToOwned as _;
 pub(crate) use alloc::boxed::Box;
@@ -7,5 +7,7 @@ pub(crate) use alloc::string::{String, ToString};
 pub(crate) use alloc::sync::Arc;
 pub(crate) use alloc::vec::Vec;
 pub(crate) use alloc::{format, vec};
+pub(crate) use bytes::{Bytes, BytesMut};
+pub(crate) use core::fmt;
 pub(crate) use core::net::{IpAddr, SocketAddr};
 pub(crate) use core::time::Duration;

@@ -14,7 +14,6 @@ use crate::routing::{Change, EndpointId, Peers, Place, RouteKey, Routes, Tried};
 use crate::server::message::{self, CallId, Message, ToNode, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
 use crate::server::status::{Inquiry, Part};
-use bytes::Bytes;
 
 /// A message between the state machines of one node.
 ///

@@ -21,7 +21,6 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
 use crate::interface::note::Note;
-use bytes::{Bytes, BytesMut};
 
 /// A state machine that owns connections and performs I/O through a driver.
 #[doc(alias = "ConnectionOwner")]

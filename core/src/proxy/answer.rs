@@ -4,7 +4,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::proxy::exposition::Written;
-use bytes::BytesMut;
 use core::fmt::Display;
 use http::StatusCode;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};

@@ -29,7 +29,6 @@ use crate::protocols::tcp::call;
 use crate::protocols::tunnel::node;
 use crate::protocols::ws;
 use crate::routing::{EndpointId, HEADER, Protocol, RouteKey};
-use bytes::Bytes;
 pub(super) use credentials::Credentials;
 pub(super) use endpoint::{Refusal, check_request};
 use http::Method;

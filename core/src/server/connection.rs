@@ -20,7 +20,6 @@ use crate::proxy::answer::Reply;
 use crate::proxy::call::{Call, Outcome, Placement, Remainder};
 use crate::proxy::traffic::Sample;
 use crate::routing::{AgentState, EndpointId, Place, RouteKey};
-use bytes::Bytes;
 
 /// One connection of a worker. To add a kind of connection, implement this trait and add a variant
 /// to the worker's `Kind`.

@@ -30,8 +30,6 @@ use crate::routing::{
     AgentState, Ejection, EndpointId, Peers, Place, RouteChange, RouteKey, Routes, Tried,
 };
 use crate::server::login;
-use bytes::Bytes;
-use core::fmt;
 
 /// Identifies a call by the worker and connection on which it arrived, and a serial number. Unique
 /// for the lifetime of the process.

@@ -4,7 +4,6 @@
 //! unsupported formats are recognized too.
 
 use crate::basics::prelude::*;
-use core::fmt;
 
 /// A well-formed password hash in a supported format. Its `Debug` output omits the text.
 #[derive(Clone, PartialEq, Eq)]

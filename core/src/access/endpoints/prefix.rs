@@ -2,7 +2,6 @@
 
 use super::paths::normalize;
 use crate::basics::prelude::*;
-use core::fmt;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// One or more whole segments at the start of a path, such as `/api/v1`. Two prefixes are equal if

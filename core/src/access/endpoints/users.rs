@@ -8,7 +8,6 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::protocols::bearer::credentials;
 use crate::protocols::head::Fields;
-use core::fmt;
 use data_encoding::BASE64;
 
 /// A list of usernames and passwords. Clones share the list, and `Debug` output omits it.

@@ -16,7 +16,6 @@ use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
-use core::fmt;
 use core::net::{IpAddr, Ipv6Addr};
 
 /// A resource that can be limited per address, token or endpoint.

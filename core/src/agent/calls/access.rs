@@ -15,7 +15,6 @@ use crate::protocols::head::{Fields, RequestHead, ResponseHead, address, text};
 use crate::protocols::http1::rules;
 use crate::proxy::answer;
 use crate::proxy::answer::Reply;
-use bytes::BytesMut;
 use http::Method;
 
 /// How a request has passed the access checks.

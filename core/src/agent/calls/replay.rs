@@ -14,7 +14,6 @@ use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::call::Response;
-use bytes::BytesMut;
 
 /// Sends a request to a listener's service, regardless of its access rule and of a pause. Reports a
 /// refusal if the listener no longer exists or the call cannot be captured.

@@ -16,7 +16,6 @@ use crate::protocols::http1::{Cause, Defect, rules};
 use crate::protocols::rpc::{self, Word};
 use crate::protocols::tunnel;
 use crate::proxy::call::{self, Response};
-use bytes::BytesMut;
 use http::StatusCode;
 
 impl Callers<'_> {

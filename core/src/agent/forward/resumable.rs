@@ -14,7 +14,6 @@ use crate::interface::host::{Event, Fault};
 use crate::protocols::resume::handshake::{Grant, Ticket};
 use crate::protocols::resume::{self, End, Machine, Role};
 use crate::protocols::tcp::{Action, Stream};
-use bytes::BytesMut;
 
 /// The forwarder's end of a resumable connection. A silent WebSocket stays open until another one
 /// replaces it, because it may only be slow.

@@ -11,7 +11,6 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::{Event, Fault};
 use crate::protocols::tcp::{Action, Stream};
-use bytes::BytesMut;
 
 /// Relays data between two streams. Each is granted credit only for bytes that the other's socket
 /// has accepted, so at most one window waits in each direction. A resumable connection has its own

@@ -63,7 +63,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
 use crate::protocols::rpc::{Reset, Word};
-use bytes::BytesMut;
 use http1::Http1;
 use http2::Http2;
 use route::Path;

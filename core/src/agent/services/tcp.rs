@@ -18,7 +18,6 @@ use crate::protocols::resume::handshake::{Digest, Grant, Request, Ticket};
 use crate::protocols::resume::{self, Budget};
 use crate::protocols::rpc::Word;
 use crate::protocols::tcp::{self, Stream};
-use bytes::BytesMut;
 
 /// The connections to all TCP services.
 #[derive(Default, Debug)]

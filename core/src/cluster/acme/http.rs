@@ -2,7 +2,6 @@
 
 use super::dates;
 use crate::basics::prelude::*;
-use bytes::Bytes;
 
 /// A request to the CA.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -12,7 +12,6 @@ use crate::basics::seed::Dice;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::wall::Wall;
-use bytes::Bytes;
 
 /// The number of this node's writes that are remembered until the host reports them back.
 const UNCONFIRMED_MAX: usize = 256;

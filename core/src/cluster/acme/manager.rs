@@ -14,7 +14,6 @@ use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
-use core::fmt;
 
 /// How long a new node waits for its cluster. The cluster probably has the certificates, and the
 /// CA's validations would reach nodes that do not know this node's challenges.

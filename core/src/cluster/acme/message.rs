@@ -4,7 +4,6 @@ use super::http::{Request, Response};
 use super::options::{Method, Wanted};
 use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
-use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// An input of a [`Manager`](super::Manager).

@@ -4,7 +4,6 @@ use super::dates;
 use super::failure::Failure;
 use super::http::Response;
 use crate::basics::prelude::*;
-use core::fmt;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 

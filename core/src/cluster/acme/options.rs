@@ -1,7 +1,6 @@
 //! The settings of the ACME client.
 
 use crate::basics::prelude::*;
-use core::fmt;
 
 /// The settings of a [`Manager`](super::Manager). Creating one implies that the operator has
 /// accepted the CA's terms of service.

@@ -12,8 +12,6 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::cluster::records::NEVER;
-use bytes::Bytes;
-use core::fmt;
 use data_encoding::BASE64URL_NOPAD;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -8,7 +8,6 @@ use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 use crate::basics::varint::wide;
 use crate::interface::host::DATAGRAM_MAX;
-use bytes::{Bytes, BytesMut};
 
 /// The sender of a packet.
 #[derive(Clone, Copy, Debug)]

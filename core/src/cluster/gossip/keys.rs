@@ -1,7 +1,6 @@
 //! The cluster's shared encryption keys.
 
 use crate::basics::prelude::*;
-use core::fmt;
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 
 /// A 32-byte random secret shared by all nodes of a cluster.

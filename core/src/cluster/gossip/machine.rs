@@ -21,7 +21,6 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
 use crate::interface::note::Missing;
 use crate::routing::EndpointId;
-use bytes::{Bytes, BytesMut};
 
 /// An input to the gossip state machine.
 #[derive(Debug)]

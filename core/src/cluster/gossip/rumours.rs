@@ -7,7 +7,6 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use bytes::BytesMut;
 
 /// Identifies a queued membership update: the node that it is about and, for a suspicion, the node
 /// that raised it.

@@ -9,7 +9,6 @@ use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::wall::Wall;
-use bytes::Bytes;
 use core::ops::Bound;
 use thiserror::Error;
 

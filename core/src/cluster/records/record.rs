@@ -5,7 +5,6 @@ use crate::basics::seed::{fnv1a, splitmix64};
 use crate::basics::varint::{self, Cursor};
 use crate::basics::wall::Wall;
 use crate::cluster::gossip::Malformed;
-use core::fmt;
 
 /// The type of a record. Each kind has its own keys and its own size limit.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

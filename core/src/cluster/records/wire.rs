@@ -5,7 +5,6 @@ use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::cluster::gossip::Malformed;
-use bytes::Bytes;
 
 /// The state of a node's records, which the node advertises in its gossip directory.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]

@@ -51,7 +51,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::{Agenda, Timers};
 use bytes::Buf as _;
-use core::fmt;
 use core::ops::{Deref, DerefMut};
 
 /// A pass-through [`Protocol`]: the [`App`] receives the socket's events unchanged and writes to

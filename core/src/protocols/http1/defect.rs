@@ -1,7 +1,6 @@
 //! Diagnostics for invalid responses, to help the service's owner find the problem.
 
 use crate::basics::prelude::*;
-use core::fmt;
 use http::StatusCode;
 
 /// The location and cause of an error in a service's response. Never contains header values, which

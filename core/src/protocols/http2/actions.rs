@@ -6,7 +6,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::impl_protocol;
-use bytes::BytesMut;
 
 /// Constructors and accessors for the actions that the client and the server share.
 pub(super) trait CommonAction: PartialEq {

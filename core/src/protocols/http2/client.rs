@@ -29,7 +29,6 @@ use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::rules::{self, ConnectionOptions};
 use crate::protocols::http1::{Activity, framing};
-use bytes::BytesMut;
 use http::{Method, Version};
 
 /// An input to the HTTP/2 client state machine.

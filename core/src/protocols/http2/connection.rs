@@ -29,7 +29,6 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::{Agenda, Timers};
 use crate::protocols::head::Fields;
 use crate::protocols::http1::{Activity, rules};
-use bytes::BytesMut;
 
 /// One end of an HTTP/2 connection. `A` is the action type of its state machine.
 #[derive(Debug)]

@@ -19,7 +19,6 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
 use crate::protocols::http1::Activity;
-use bytes::BytesMut;
 
 /// The lifecycle state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -5,7 +5,6 @@ use super::frame::{Code, MAX_31, PAYLOAD_MAX};
 use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use bytes::BytesMut;
 
 /// The lifecycle state of a body.
 #[derive(Default, Debug)]

@@ -42,7 +42,6 @@ use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::rules::{self, ConnectionOptions};
 use crate::protocols::http1::{Activity, framing, server::Request};
 use crate::protocols::ws::handshake;
-use bytes::BytesMut;
 use http::{Method, StatusCode, Version};
 
 /// An input to the HTTP/2 server state machine.

@@ -12,7 +12,6 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::narrow;
 use crate::protocols::tcp::flush_timeout;
-use bytes::BytesMut;
 
 /// Carries the bytes of a local socket over a sequence of calls, exactly once and in order.
 ///

@@ -6,7 +6,6 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor};
-use bytes::BytesMut;
 
 /// The lowest and highest supported protocol versions.
 const VERSIONS: (u64, u64) = (1, 1);

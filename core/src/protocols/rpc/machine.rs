@@ -18,7 +18,6 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::varint;
 use crate::protocols::head::RequestHead;
 use crate::protocols::protection::AccessReport;
-use bytes::BytesMut;
 
 /// The RPC state machine for one side of a tunnel.
 #[derive(Debug)]

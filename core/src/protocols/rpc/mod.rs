@@ -37,7 +37,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::bearer::Token;
 use crate::protocols::head::RequestHead;
-use bytes::BytesMut;
 
 /// The local side's role. The dialer uses odd stream IDs, and the acceptor uses even ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

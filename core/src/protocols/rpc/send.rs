@@ -10,7 +10,6 @@ use crate::basics::outbox::{COPY_MAX, Outbox, split_front};
 use crate::basics::prelude::*;
 use crate::basics::varint;
 use crate::protocols::head::Fields;
-use bytes::BytesMut;
 
 /// The sending half of a tunnel.
 ///

@@ -12,7 +12,6 @@ use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::client;
 use crate::protocols::{rpc, tcp, ws};
-use bytes::BytesMut;
 
 /// The client side of a tunnel's WebSocket opening handshake.
 #[derive(Debug)]

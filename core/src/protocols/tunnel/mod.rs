@@ -30,7 +30,6 @@ use crate::protocols::protection::AccessReport;
 use crate::protocols::rpc::{Reset, Word};
 use crate::protocols::socket::Event;
 use crate::protocols::{rpc, ws};
-use bytes::BytesMut;
 
 /// An input to the tunnel state machine.
 #[derive(Debug)]

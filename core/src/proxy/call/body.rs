@@ -4,7 +4,6 @@ use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc::Word;
-use bytes::BytesMut;
 
 /// A request or response body passing through a call.
 ///

@@ -9,7 +9,6 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::rpc::Word;
-use bytes::BytesMut;
 use http::StatusCode;
 
 impl Call {

@@ -8,7 +8,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, ResponseHead, elements};
 use crate::proxy::answer::Reply;
-use bytes::BytesMut;
 use core::fmt::Display;
 
 /// Returns whether a browser will display the response to a request as a page.

@@ -4,7 +4,6 @@ use super::{Cause, Sample};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{self, Cursor, narrow, wide};
-use core::fmt;
 use serde::{Deserialize, Serialize};
 
 /// The number, outcomes, latencies and bytes of a set of requests.

@@ -11,7 +11,6 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::routing::{Place, RouteKey};
 use core::cmp::Reverse;
-use core::fmt;
 
 /// What happened to one request. It contains no header, body or query string.
 #[derive(Clone, Debug)]

@@ -7,7 +7,6 @@ use crate::cluster::records::WriteError;
 use crate::server::admin::RequestId;
 use crate::server::certificates::{AcmeReport, Row};
 use crate::server::snapshot::Snapshot;
-use bytes::Bytes;
 
 /// A message from the control plane to the ACME client.
 #[derive(Clone)]

@@ -17,7 +17,6 @@ use crate::basics::wall::Wall;
 use crate::cluster::acme::{self, Challenge, Input, Manager, Method, Status, Wanted};
 use crate::cluster::challenges::{HttpChallenges, Zones};
 use crate::cluster::records::{Kind, WriteError};
-use bytes::Bytes;
 
 /// Obtains the certificates that a node's configuration requires.
 #[derive(Debug)]

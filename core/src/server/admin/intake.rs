@@ -17,7 +17,6 @@ use crate::proxy::answer::{self, Reply};
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::status::Page;
-use bytes::BytesMut;
 use http::{Method, StatusCode};
 use serde_json::json;
 

@@ -14,7 +14,6 @@ use crate::server::cluster_query::{ClusterJob, Job, Refusal};
 use crate::server::node::revocations::Edit;
 use crate::server::settings::Settings;
 use crate::server::status::query::Tallies;
-use bytes::Bytes;
 
 /// The queries in progress on a node.
 #[derive(Debug)]

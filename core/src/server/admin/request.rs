@@ -11,7 +11,6 @@ use crate::server::management::Command;
 use crate::server::node::revocations::Edit;
 use crate::server::status::Report;
 use crate::server::status::details::Details;
-use bytes::Bytes;
 
 /// Identifies a request by the worker that received it and that worker's ID for it.
 pub type RequestId = (WorkerId, AskId);

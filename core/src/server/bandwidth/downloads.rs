@@ -11,7 +11,6 @@ use crate::protocols::head::Fields;
 use crate::protocols::rpc::{Reset, Word};
 use crate::proxy::call::Body;
 use crate::server::message::CallId;
-use bytes::BytesMut;
 
 /// The responses that have delayed data.
 #[derive(Debug)]

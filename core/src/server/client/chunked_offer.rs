@@ -8,7 +8,6 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::protocols::http1::framing::{self, Body};
 use crate::protocols::http1::{rules, server::Request};
-use bytes::BytesMut;
 
 /// An upgrade request with a chunked body, and the part of the body received so far.
 #[derive(Debug)]

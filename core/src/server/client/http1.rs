@@ -22,7 +22,6 @@ use crate::routing::EndpointId;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
-use bytes::{Bytes, BytesMut};
 
 /// An HTTP/1 client connection.
 #[derive(Debug)]

@@ -60,7 +60,6 @@ use crate::server::admit::Admission;
 use crate::server::connection::{Action, Inactivity};
 use crate::server::message::CallId;
 use crate::server::settings::Settings;
-use bytes::Bytes;
 
 /// The state that all requests on one client connection share, including the queue of actions for
 /// the worker.

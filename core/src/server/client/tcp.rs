@@ -28,7 +28,6 @@ use crate::routing::EndpointId;
 use crate::server::admit::{Admission, Way};
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Role, Step};
-use bytes::BytesMut;
 use http::StatusCode;
 use resumption::Resumption;
 use stage::Stage;

@@ -5,7 +5,6 @@ use crate::basics::seed::Dice;
 use blake2::{Blake2s256, Digest as _};
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
-use core::fmt;
 use data_encoding::BASE64URL_NOPAD;
 
 /// The keys that all nodes share. The first key encrypts, and all keys decrypt.

@@ -5,7 +5,6 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::interface::host::Action;
 use crate::server::message::{Message, ToWorker};
-use core::fmt;
 
 /// A request to redeem an authorization code at the provider (RFC 6749, section 4.1.3).
 #[derive(Clone)]

@@ -12,7 +12,6 @@ use crate::server::admin::{RequestId, Response};
 use crate::server::certificates::{AcmeReport, RenewalReceipt, Row};
 use crate::server::cluster_query::Refusal;
 use crate::server::message::{Message, ToDriver};
-use bytes::Bytes;
 
 /// The control plane's view of the ACME client.
 #[derive(Default, Debug)]

@@ -21,7 +21,6 @@ use crate::routing::{Peer, PeerHealth, Peers};
 use crate::server::admin::{RequestId, Response};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Message, ToWorker};
-use bytes::Bytes;
 
 /// The settings with which a node joins a cluster.
 #[derive(Clone, Debug)]

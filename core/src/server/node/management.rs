@@ -13,7 +13,6 @@ use crate::server::admin::{Request, Response};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::management::{Action, Command, Management, Surroundings};
 use crate::server::message::ToWorker;
-use bytes::Bytes;
 
 impl Node {
     pub(super) fn manage(&mut self, request: &Arc<Request>, command: &Command) {

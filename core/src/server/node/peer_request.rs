@@ -14,7 +14,6 @@ use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::client;
 use crate::server::admin::RequestId;
 use crate::server::tunnel::CONSULT_PATH;
-use bytes::{Bytes, BytesMut};
 use http::Method;
 
 /// An HTTP request to another node, on a dedicated connection.

@@ -10,7 +10,6 @@ use crate::cluster::management::usage;
 use crate::cluster::records::{Kind, Push, Record};
 use crate::interface::event::Event;
 use crate::proxy::traffic::{Batch, Totals};
-use bytes::Bytes;
 
 /// The transfer of the latest usage records from a node that is about to leave.
 #[derive(Default, Debug)]

@@ -22,7 +22,6 @@ use crate::basics::reason::Reason;
 use crate::cluster::gossip::{self, State};
 use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, PeerHealth};
-use bytes::Bytes;
 
 /// An operator's query to one node.
 #[derive(Clone, PartialEq, Eq, Debug)]

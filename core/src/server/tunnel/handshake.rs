@@ -22,7 +22,6 @@ use crate::protocols::tunnel::{self, stage::Handshake};
 use crate::proxy::answer::Reply;
 use crate::server::admit::PeerQuery;
 use crate::server::connection::Inactivity;
-use bytes::{Bytes, BytesMut};
 
 /// An accepted connection that has not been upgraded to a tunnel.
 #[derive(Debug)]

@@ -26,7 +26,6 @@ use crate::server::admit::{self, Admission, PeerQuery};
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::{CallId, PendingCall};
 use crate::server::shortcuts::{self, AGENT_ADDRESS};
-use bytes::Bytes;
 
 /// A connection from another node, which becomes a link or carries a single query.
 #[derive(Debug)]

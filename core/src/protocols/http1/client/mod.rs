@@ -20,7 +20,6 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
-use bytes::BytesMut;
 use http::Method;
 
 /// An input to the HTTP/1 client state machine.

@@ -21,7 +21,6 @@ use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::socket::Event;
-use bytes::BytesMut;
 use http::{Method, Version};
 
 /// An input to the HTTP/1 server state machine.

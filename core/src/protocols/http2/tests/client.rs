@@ -10,7 +10,6 @@ use crate::protocols::http2::PREFACE;
 use crate::protocols::http2::client::{Action, Input, Machine};
 use crate::protocols::http2::frame::{ACK, Code, END_STREAM, HEAD_BYTES, Head, Kind, number};
 use crate::protocols::http2::hpack::{Decoder, Encoder};
-use bytes::BytesMut;
 
 struct Rig {
     machine: Machine,

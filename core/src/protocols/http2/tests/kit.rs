@@ -11,7 +11,6 @@ use crate::protocols::http2::StreamId;
 use crate::protocols::http2::frame::{self, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind};
 use crate::protocols::http2::hpack::{Decoder, Encoder};
 use crate::protocols::http2::server::{Action, Input, Machine};
-use bytes::BytesMut;
 use http::{Method, StatusCode};
 
 pub(super) type List<'a> = &'a [(&'a str, &'a str)];

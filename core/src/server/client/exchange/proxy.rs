@@ -18,7 +18,6 @@ use crate::server::client::Client;
 use crate::server::client::forward::{self, RequestContext};
 use crate::server::connection::Action;
 use crate::server::message::PendingCall;
-use bytes::BytesMut;
 use http::Version;
 
 impl Exchange {

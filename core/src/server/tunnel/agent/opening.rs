@@ -23,7 +23,6 @@ use crate::server::check::Check;
 use crate::server::connection::Action;
 use crate::server::shortcuts;
 use crate::server::tunnel::handshake;
-use bytes::BytesMut;
 
 impl AgentConnection {
     /// Processes the events of the handshake.
