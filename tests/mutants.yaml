@@ -1823,7 +1823,7 @@
   file: core/src/server/admit.rs
   find: "} else if self.draining {"
   replace: "} else if false {"
-  killed-by: { tests: [server::register] }
+  killed-by: { tests: [server::drain] }
 - name: full-node-accepts-tunnels
   file: core/src/server/admit.rs
   find: "self.full.map_or(Ok(answer), Err)"
@@ -1843,7 +1843,7 @@
   file: core/src/server/admit.rs
   find: "&& port != Port::Admin {"
   replace: "&& false {"
-  killed-by: { tests: [server::ways_in] }
+  killed-by: { tests: [server::eviction] }
 - name: private-endpoint-needs-no-tokens
   file: core/src/server/admit/registration.rs
   find: "if is_private && !self"

@@ -40,13 +40,17 @@ fn token_must_pass_every_check(on: &Runtime) {
     let rules = folder.write("rules", &rule("algorithms: HS256, match: {team: red}, endpoints: a"));
     let keys = folder.write("keys", KEY);
     let arguments = ["--proxy.auth.keys-file", &keys, "--admin.auth.keys-file", &keys];
-    let server =
+    let mut server =
         Server::start(on, &[&arguments[..], &["--proxy.auth.rules-file", &rules]].concat());
     let operator = format!("authorization: Bearer {}\r\n", own("pico-admin", &[], 600));
     for query in ["token=leaked", "subject=Ann@x.org&issuer=i"] {
         let target = format!("/revocations?{query}");
         assert_eq!(send(Client::connect(server.admin), "POST", &target, "a", &operator), 200);
     }
+    // A worker would refuse this token too, but without logging the cause.
+    let expired = bearer(OWN, Algorithm::HS256, &json!({"exp": now() - 600}));
+    assert_eq!(send(server.client(), "GET", "/", "a", &expired), 401);
+    server.process.wait_for("the refusal", |line| line.contains("has expired").then_some(()));
     let status = |header: &str, endpoint| send(server.client(), "GET", "/", endpoint, header);
     for key in [OWN, ISSUER] {
         let valid = bearer(key, Algorithm::HS256, &json!({}));
@@ -58,7 +62,7 @@ fn token_must_pass_every_check(on: &Runtime) {
             json!({"exp": null}),
             json!({"nbf": now() + 500}),
             json!({"iat": now() + 500}),
-            json!({"sub": ["ann"]}),
+            json!({"jti": true}),
             json!({"iss": "pico-credential"}),
             json!({"jti": "leaked"}),
             json!({"sub": "ANN@x.org"}),

@@ -22,7 +22,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The rows that depend on the transport, the agent or an overloaded node, or that refuse nothing.
-const TESTED_ELSEWHERE: [&str; 18] = [
+const TESTED_ELSEWHERE: [&str; 16] = [
     "proxy.tls.cert",
     "proxy.tls.client-ca",
     "proxy.proxy-protocol",
@@ -36,9 +36,7 @@ const TESTED_ELSEWHERE: [&str; 18] = [
     "admin.tls.cert",
     "admin.tls.client-ca",
     "cluster.keys",
-    "deny-networks-file",
     "service.access.networks",
-    "service.access.deny-networks",
     "service.access.users-file",
     "service.access.private",
 ];
