@@ -94,7 +94,7 @@ impl Guarded {
             "networks" => rule.networks.push("198.51.100.0/24".parse().unwrap()),
             "deny-networks" => {
                 rule.networks.push("0.0.0.0/0".parse().unwrap());
-                rule.deny_networks.push(NetworkSet::new(vec!["0.0.0.0/1".parse().unwrap()]));
+                rule.deny_networks.push(NetworkSet::new(vec!["192.0.2.0/24".parse().unwrap()]));
             }
             "access" => rule.authentication = Authentication::Basic(Users::default()),
             "methods" => rule.methods.push(Method::POST),
