@@ -795,8 +795,8 @@
   killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
 - name: rate-limit-allows-twice-its-burst
   file: core/src/access/quotas/rates.rs
-  find: if full > now + SECOND {
-  replace: if full > now + SECOND * 2 {
+  find: limit.part() > now + SECOND {
+  replace: limit.part() > now + SECOND * 2 {
   killed-by: { tests: [server::quotas] }
 - name: closed-connection-keeps-its-quota
   file: core/src/server/worker/mod.rs
@@ -804,9 +804,29 @@
   replace: let _ = entry.quota_state;
   killed-by: { tests: [server::quotas] }
 - name: workers-do-not-share-quota-usage
-  file: core/src/server/worker/quotas.rs
-  find: self.send_to_node(ToNode::Usage(Usage::Spent(updates)));
-  replace: drop(updates);
+  file: core/src/server/worker/rates.rs
+  find: self.send_to_node(ToNode::RateUsage(self.id, usage));
+  replace: drop(usage);
+  killed-by: { tests: [server::quotas] }
+- name: each-worker-admits-a-whole-burst
+  file: core/src/access/quotas/rates.rs
+  find: (self.unreported + self.unconfirmed)
+  replace: self.unreported
+  killed-by: { tests: [server::quotas] }
+- name: abandoned-call-is-refused-late
+  file: core/src/server/worker/rates.rs
+  find: "!call.is_some_and(Call::is_seeking)"
+  replace: "!call.is_some_and(Call::is_seeking) && false"
+  killed-by: { tests: [server::quotas] }
+- name: deferred-requests-are-unbounded
+  file: core/src/server/worker/rates.rs
+  find: self.total < DEFERRED_MAX &&
+  replace: self.total < DEFERRED_MAX * 2 &&
+  killed-by: { tests: [server::quotas] }
+- name: deferred-request-is-counted-twice
+  file: core/src/server/worker/rates.rs
+  find: Verdict::Allowed => *slot = None,
+  replace: Verdict::Allowed => {}
   killed-by: { tests: [server::quotas] }
 
 # Timers and the outbox

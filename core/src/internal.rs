@@ -167,6 +167,7 @@ pub mod proxy_protocol {
 
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
+    pub use crate::access::quotas::rates::RateReceipt;
     pub use crate::proxy::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::proxy::traffic::Counts as TrafficCounts;
     pub use crate::routing::key::{Protocol, RouteKey};

@@ -16,7 +16,9 @@ use pico_core::host::{Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::Principal;
 use pico_core::internal::agent::{Agent, ListenerOptions, Options};
-use pico_core::internal::server::{Assembly, Message, ToNode, ToVerifier, ToWorker, Worker};
+use pico_core::internal::server::{
+    Assembly, Message, RateReceipt, ToNode, ToVerifier, ToWorker, Worker,
+};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Place, Routes, Upstream};
 use pico_core::rpc::Identity;
@@ -246,6 +248,10 @@ impl Setup {
         while let Some(letter) = self.nodes[at].queues.letters.pop_front() {
             if let Message::Node(ToNode::Changed(change)) = letter {
                 self.spread(&change.into());
+            } else if let Message::Node(ToNode::RateUsage(_, usage)) = letter {
+                let receipts =
+                    ToWorker::RateReceipts(usage.iter().map(RateReceipt::local).collect());
+                self.nodes[at].queues.events.push_back(Input::Letter(Message::Worker(receipts)));
             } else if let Message::Verifier(ToVerifier::Verify { port, token, .. }) = letter {
                 let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);

@@ -4,16 +4,23 @@ use super::letter::Letter;
 use super::revocations::WholeList;
 use super::status::{self, Collector};
 use super::translate::wrap_host;
+use crate::access::quotas::{RateReceipt, Usage};
 use crate::basics::id::WorkerId;
+use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::cluster::gossip;
+use crate::interface::host::Action;
 use crate::routing::Routes;
 use crate::server::assembly::Assembly;
+use crate::server::message::{Message, ToNode};
 use crate::server::{Counts, Membership, Settings, Tally, worker};
 
 /// The state machine of one worker thread: its connections, and the calls between them.
+///
+/// [`Letter`] cannot confirm the usage of rate limits, so each of these workers can admit a whole
+/// burst before the control plane's update arrives. The nodes that the runtimes start wait instead.
 #[derive(Debug)]
 pub struct Worker(worker::Worker, Collector);
 
@@ -65,6 +72,17 @@ impl Worker {
     pub fn tally(&self) -> Tally {
         self.0.tally()
     }
+}
+
+/// Polls a worker. `Letter` has no receipts for the usage of rate limits, so the worker confirms
+/// its own reports, and relies on the control plane's updates about exceeded limits.
+pub(super) fn poll_worker(worker: &mut worker::Worker) -> Option<Action<Message>> {
+    let action = worker.poll()?;
+    let Action::Letter { letter: Message::Node(ToNode::RateUsage(_, usage)), .. } = action else {
+        return Some(action);
+    };
+    worker.handle_receipts(&usage.iter().map(RateReceipt::local).collect::<Vec<_>>());
+    Some(ToNode::Usage(Usage::Spent(usage)).send())
 }
 
 /// The control plane of a node.

@@ -62,7 +62,7 @@ impl Collector {
 
     pub(super) fn poll(&mut self, worker: &mut Worker) -> Option<Action<Letter>> {
         while self.replies.is_empty() {
-            let action = worker.poll()?;
+            let action = super::server::poll_worker(worker)?;
             let Action::Letter { letter: Message::Node(ToNode::AdminRequest(request)), .. } =
                 action
             else {

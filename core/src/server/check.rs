@@ -88,6 +88,3 @@ impl Decision {
         }
     }
 }
-
-/// The name of a tenant's rate limit in errors and logs.
-pub(super) const TENANT_RATE: &str = "limits.requests";

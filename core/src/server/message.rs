@@ -11,7 +11,7 @@ use crate::access::auth::{Revocation, RevokedName, Token};
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::access::login::Identity;
-use crate::access::quotas::{Ruling, Usage};
+use crate::access::quotas::{Claim, RateReceipt, Ruling, Usage};
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -184,6 +184,9 @@ pub enum ToNode {
     Traffic(crate::proxy::traffic::Batch),
     /// A quota usage report or request.
     Usage(Usage),
+    /// A worker's new usage of each rate limit, as the time that the token bucket needs to refill
+    /// it. The control plane responds with [`ToWorker::RateReceipts`].
+    RateUsage(WorkerId, Vec<(Claim, Duration)>),
     /// A request to the admin API. The control plane responds with [`ToWorker::AdminResponse`].
     AdminRequest(Arc<Request>),
     /// The response to the [`ToWorker::Gather`] with this ID.
@@ -323,6 +326,8 @@ pub enum ToWorker {
     PortChanged(Box<PortChange>, Result<(), String>),
     /// A quota decision or rate limit update.
     Ruling(Ruling),
+    /// The response to a [`ToNode::RateUsage`].
+    RateReceipts(Vec<RateReceipt>),
     /// The bandwidth of tenants that another worker has used.
     Bandwidth(Arc<super::bandwidth::Report>),
     /// For metrics, to one worker: the earliest expiry of this port's certificates, in Unix

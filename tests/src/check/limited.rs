@@ -132,19 +132,9 @@ fn check_rate(all: &[(Instant, &Request)], most: u32, workers: u16) -> Result<()
     let overshoot = if workers > 1 { most / 2 + u32::from(workers) } else { 0 };
     let started = |(ended, request): &(Instant, &Request)| before(*ended, fast(request.took));
     for from in all.iter().map(started) {
-        let window: Vec<_> = all.iter().filter(|it| started(it) >= from).collect();
-        for (count, last) in (1_u32..).zip(&window) {
-            let (period, so_far) = (answered(last).since(from), &window[..count as usize]);
-            let exceeds = |burst| fast(period) * most < SECOND * count.saturating_sub(burst);
-            // Workers admit simultaneous requests before they synchronize.
-            let simultaneous = || {
-                let latest = so_far.iter().map(|it| started(it)).max().unwrap_or(from);
-                let near = so_far.iter().filter(|it| started(it) + TRANSIT_MAX >= latest);
-                let count = near.filter(|it| answered(it) >= latest).skip(1).count();
-                let cap = if workers > 1 { most * u32::from(workers) } else { 0 };
-                u32::try_from(count).unwrap_or(u32::MAX).min(cap)
-            };
-            if exceeds(most + overshoot) && exceeds(most + overshoot + simultaneous()) {
+        for (count, last) in (1_u32..).zip(all.iter().filter(|it| started(it) >= from)) {
+            let period = answered(last).since(from);
+            if fast(period) * most < SECOND * count.saturating_sub(most + overshoot) {
                 return Err(format!("{count} requests were admitted in {period:?} from {from:?}"));
             }
         }

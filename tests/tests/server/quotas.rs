@@ -4,7 +4,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::{Agent, At, Rig};
-use pico_core::host::Port;
+use crate::server::management_kit::{managed, ok};
+use pico_core::host::{Address, Port};
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::Settings;
@@ -199,6 +200,109 @@ fn address_rate_limit_is_shared_between_workers() {
         served += usize::from(status(&mut rig, clients[at % 2]) == 502);
     }
     assert!((8..=12).contains(&served), "{served}");
+}
+
+fn resume_control_plane(rig: &mut Rig) {
+    rig.deaf.clear();
+    for message in std::mem::take(&mut rig.unheard) {
+        rig.write_to(Address::Node, message);
+    }
+}
+
+/// Sends 30 requests to each worker while the control plane is stalled, and then lets the control
+/// plane continue. Returns the number of requests that passed the rate limits.
+fn burst(rig: &mut Rig, request: &str) -> usize {
+    let workers = rig.workers.len();
+    rig.deaf.insert(workers);
+    let clients: Vec<At> = (0..30 * workers).map(|at| rig.ask(at % workers, request)).collect();
+    resume_control_plane(rig);
+    clients.into_iter().filter(|at| status(rig, *at) != 429).count()
+}
+
+#[test]
+fn simultaneous_burst_at_all_workers_shares_one_bucket() {
+    for quota in [Quota::AddressRequests, Quota::EndpointRequests] {
+        let quotas = Quotas { most: [(quota, 20)].into(), workers: 8 };
+        let mut rig = Rig::with(8, Settings { quotas, ..Settings::default() });
+        let admitted = burst(&mut rig, GET);
+        assert!((20..=38).contains(&admitted), "{quota:?}: {admitted}");
+        rig.pass(Duration::from_secs(1));
+        let later = rig.ask(0, GET);
+        assert_eq!(status(&mut rig, later), 502, "{quota:?}");
+    }
+}
+
+#[test]
+fn tenant_rate_limit_counts_a_deferred_request_once_and_spares_other_tenants() {
+    let quotas = Quotas { most: [(Quota::EndpointRequests, 250)].into(), workers: 8 };
+    let settings = Settings { quotas, tokens: vec![Port::Admin], ..Settings::default() };
+    let mut rig = managed(Rig::with(8, settings));
+    ok(&mut rig, "PUT /tenants/a", r#"{"limits": {"requests": 200}}"#);
+    ok(&mut rig, "PUT /tenants/b", r#"{"limits": {"requests": 20}}"#);
+    let admitted = burst(&mut rig, &GET.replace("Endpoint: a", "Endpoint: b-web"));
+    assert!((20..=38).contains(&admitted), "{admitted}");
+    assert!(told(&rig).iter().all(|limit| *limit == "limits.requests"), "{:?}", told(&rig));
+    assert_eq!(refused_by(&rig)[0], "limits.requests");
+    assert!(burst(&mut rig, &GET.replace("Endpoint: a", "Endpoint: a-web")) >= 200);
+}
+
+#[test]
+fn request_that_is_aborted_while_it_waits_for_a_rate_limit_is_not_forwarded() {
+    for quota in [Quota::AddressRequests, Quota::EndpointRequests] {
+        let mut rig = Rig::with(2, bounded(&[(quota, 4)]));
+        let mut agent = Agent::online(&mut rig, 0, "a");
+        rig.deaf.insert(2);
+        let [_, aborted, _] = [(); 3].map(|()| rig.ask(0, GET));
+        agent.pump(&mut rig);
+        assert_eq!(agent.called.len(), 1, "{quota:?}");
+        rig.lose(aborted);
+        resume_control_plane(&mut rig);
+        agent.pump(&mut rig);
+        assert_eq!(agent.called.len(), 2, "{quota:?}");
+    }
+}
+
+#[test]
+fn call_that_times_out_while_it_waits_for_a_rate_limit_is_not_counted() {
+    let mut rig = Rig::with(2, bounded(&[(Quota::EndpointRequests, 4)]));
+    rig.deaf.insert(2);
+    let clients = [(); 5].map(|()| rig.ask(0, GET));
+    rig.pass(Limits::default().response_timeout);
+    assert_eq!(clients.map(|at| status(&mut rig, at)), [504; 5]);
+    resume_control_plane(&mut rig);
+    let next = rig.ask(0, GET);
+    assert_eq!(status(&mut rig, next), 502);
+}
+
+#[test]
+fn request_that_is_answered_while_it_waits_for_a_rate_limit_keeps_its_response() {
+    let mut rig = Rig::with(2, bounded(&[(Quota::AddressRequests, 2)]));
+    rig.deaf.insert(2);
+    for worker in [1, 0] {
+        rig.ask(worker, GET);
+    }
+    let client = rig.ask(0, &GET.replace("Host:", "Transfer-Encoding: chunked\r\nHost:"));
+    rig.stall(client);
+    rig.receive(client, b"not a chunk\r\n");
+    resume_control_plane(&mut rig);
+    rig.take(client, 10_000);
+    assert_eq!((status(&mut rig, client), refused_by(&rig)), (400, vec![]));
+}
+
+#[test]
+fn number_of_requests_that_wait_for_a_rate_limit_is_bounded() {
+    // Each worker admits a quarter of the limit by itself.
+    for (most, waiting) in [(8, 8), (5_000, 4_096)] {
+        let mut rig = Rig::with(2, bounded(&[(Quota::AddressRequests, most)]));
+        rig.deaf.insert(2);
+        for _ in 0..most / 4 + waiting {
+            let client = rig.ask(0, GET);
+            rig.lose(client);
+        }
+        assert!(told(&rig).is_empty(), "{most}");
+        let client = rig.ask(0, GET);
+        assert_eq!(status(&mut rig, client), 429, "{most}");
+    }
 }
 
 #[test]

@@ -1,4 +1,5 @@
-//! The admin port of a node whose released state machines exchange only `Letter`s.
+//! The admin port and the rate limits of a node whose released state machines exchange only
+//! `Letter`s.
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
@@ -6,6 +7,7 @@ use crate::server::cluster_queries::settings;
 use pico_core::auth::Grant;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
+use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::{Letter, Node, Settings, Worker};
 use pico_core::{Instant, Limits, Machine as _, Seed, Wall};
 use std::sync::Arc;
@@ -121,4 +123,22 @@ fn compat_node_without_a_write_function_serves_only_health_probes() {
     for request in ["GET /", "GET /metrics", "GET /status/cluster", "POST /revocations?token=a"] {
         node.expect(request, 404, "not_found");
     }
+}
+
+#[test]
+fn compat_workers_share_a_rate_limit() {
+    let quotas = Quotas { most: [(Quota::AddressRequests, 8)].into(), workers: 2 };
+    let mut node = Released::new(Settings { quotas, ..Settings::default() });
+    let statuses: Vec<String> = (0..20)
+        .map(|at| {
+            let conn = node.accept(at % 2, Port::Proxy);
+            let bytes = "GET / HTTP/1.1\r\nhost: n\r\n\r\n".as_bytes().into();
+            node.workers[at % 2].handle(node.now, Input::Received { conn, bytes });
+            node.settle();
+            let pieces: Vec<_> = node.workers[at % 2].outbox(conn).unwrap().pieces().collect();
+            String::from_utf8_lossy(&pieces.concat()[9..12]).into_owned()
+        })
+        .collect();
+    assert_eq!(statuses[..8], ["400"; 8]);
+    assert_eq!(statuses[12..], ["429"; 8]);
 }

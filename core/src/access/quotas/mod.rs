@@ -3,13 +3,13 @@
 //! The control plane counts concurrent resources such as tunnels (`Holdings`), and a worker asks it
 //! before granting another one. Requests are too frequent for that. Each worker applies rate limits
 //! locally (`Rates`), and synchronizes with the other workers once a client has used a significant
-//! part of its limit.
+//! part of its limit. A request waits only if its worker is too far ahead of that synchronization.
 
 mod holdings;
-mod rates;
+pub(crate) mod rates;
 
 pub(crate) use holdings::Holdings;
-pub(crate) use rates::Rates;
+pub(crate) use rates::{RateLimit, RateReceipt, Rates, Verdict};
 
 use crate::access::auth::RevokedName;
 use crate::basics::id::{ConnId, WorkerId};
@@ -175,15 +175,20 @@ pub struct Claim {
 
 impl Claim {
     /// Returns the field of the tenant's limit that this claim stands for, if any. The released
-    /// enums cannot name a tenant, so such a claim pairs a token's quota with an endpoint.
+    /// enums cannot name a tenant, so such a claim pairs a token's quota with an endpoint, or an
+    /// endpoint's quota with a token.
     pub(crate) const fn tenant_limit(&self) -> Option<&'static str> {
         match (self.quota, &self.owner) {
             (Quota::TokenTunnels, Owner::Endpoint(_)) => Some("limits.tunnels"),
             (Quota::TokenEndpoints, Owner::Endpoint(_)) => Some("limits.endpoints"),
+            (Quota::EndpointRequests, Owner::Token(_)) => Some(TENANT_RATE),
             _ => None,
         }
     }
 }
+
+/// The name of a tenant's rate limit in errors and logs.
+pub(crate) const TENANT_RATE: &str = "limits.requests";
 
 /// A quota message from a worker to the control plane.
 #[derive(Clone, Debug)]

@@ -7,6 +7,10 @@
 //! Each worker has its own buckets for the requests that it handles, and reports significant usage
 //! to the control plane. The control plane sums the reports in its own buckets, and notifies all
 //! workers when the total exceeds the limit.
+//!
+//! The control plane also answers each report with a [`RateReceipt`]. Without receipts, all workers
+//! together admit at most half a bucket, plus one request each. This bounds the excess regardless
+//! of message latency.
 
 use super::Claim;
 use crate::basics::prelude::*;
@@ -32,41 +36,113 @@ struct Bucket {
     /// The usage that has not been reported yet, expressed as the time that the token bucket needs
     /// to refill it.
     unreported: Duration,
+    /// The usage that a worker has reported, and for which it has no receipt yet.
+    unconfirmed: Duration,
+}
+
+impl Bucket {
+    fn verdict(&self, now: Instant, limit: &RateLimit) -> Verdict {
+        if self.full.max(now) + limit.part() > now + SECOND {
+            Verdict::Refused
+        } else if (self.unreported + self.unconfirmed) * u32::from(limit.workers) * 2 >= SECOND {
+            Verdict::Deferred
+        } else {
+            Verdict::Allowed
+        }
+    }
+}
+
+/// A rate limit that applies to a request.
+#[derive(Debug)]
+pub(crate) struct RateLimit {
+    pub(crate) claim: Claim,
+    /// The limit, in requests per second.
+    pub(crate) most: u32,
+    /// The number of workers that share the limit.
+    pub(crate) workers: u16,
+}
+
+impl RateLimit {
+    /// Returns the time that the bucket needs to refill one request.
+    fn part(&self) -> Duration {
+        SECOND / self.most.max(1)
+    }
+}
+
+/// The result of counting a request against a rate limit.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Verdict {
+    Allowed,
+    Refused,
+    /// The request was not counted. Retry after the next [`RateReceipt`] for the rate limit.
+    Deferred,
+}
+
+/// The control plane's confirmation that it has counted a worker's usage of a rate limit.
+#[derive(Clone, Debug)]
+pub struct RateReceipt {
+    pub(crate) claim: Claim,
+    /// The usage that the worker reported.
+    spent: Duration,
+    /// The time until the node's token bucket has refilled completely.
+    filled: Duration,
+}
+
+impl RateReceipt {
+    /// Confirms usage without any information about the other workers.
+    pub fn local((claim, spent): &(Claim, Duration)) -> Self {
+        Self { claim: claim.clone(), spent: *spent, filled: Duration::ZERO }
+    }
 }
 
 impl Rates {
-    /// Takes one request from a worker's bucket, and returns whether the request is allowed. `most`
-    /// is the limit in requests per second, which `workers` workers share.
-    pub(crate) fn take(&mut self, now: Instant, claim: &Claim, most: u32, workers: u16) -> bool {
-        let part = SECOND / most.max(1);
-        let bucket = self.bucket(now, claim);
-        let full = bucket.full.max(now) + part;
-        if full > now + SECOND {
-            return false;
+    /// Takes one request from a worker's bucket, if the request is allowed.
+    pub(crate) fn take(&mut self, now: Instant, limit: &RateLimit) -> Verdict {
+        let (part, workers) = (limit.part(), u32::from(limit.workers));
+        let bucket = self.bucket(now, &limit.claim);
+        let verdict = bucket.verdict(now, limit);
+        if verdict != Verdict::Allowed {
+            return verdict;
         }
-        bucket.full = full;
-        bucket.unreported += part;
-        // Report usage to the control plane early enough that the unreported usage of all workers
-        // together stays within a quarter of the bucket's capacity.
-        if workers > 1 && bucket.unreported * u32::from(workers) * 4 >= SECOND {
+        bucket.full = bucket.full.max(now) + part;
+        if workers > 1 {
+            bucket.unreported += part;
+        }
+        // Report at half of the worker's share, so that the other half covers the round trip.
+        if bucket.unreported * workers * 4 >= SECOND {
             let unreported = core::mem::take(&mut bucket.unreported);
-            self.updates.push((claim.clone(), unreported));
+            bucket.unconfirmed += unreported;
+            self.updates.push((limit.claim.clone(), unreported));
         }
-        true
+        Verdict::Allowed
+    }
+
+    /// Returns whether [`Self::take`] would defer a request.
+    pub(crate) fn defers(&self, now: Instant, limit: &RateLimit) -> bool {
+        self.buckets.get(&limit.claim).is_some_and(|it| it.verdict(now, limit) == Verdict::Deferred)
     }
 
     /// Adds a worker's reported usage to the control plane's token bucket, and queues an update for
     /// the workers if the total exceeds the rate limit. To limit messages, an update is queued only
     /// after the usage has grown by an eighth of the bucket's capacity.
-    pub(crate) fn add(&mut self, now: Instant, claim: &Claim, spent: Duration) {
-        let bucket = self.bucket(now, claim);
+    pub(crate) fn add(&mut self, now: Instant, claim: Claim, spent: Duration) -> RateReceipt {
+        let bucket = self.bucket(now, &claim);
         bucket.full = bucket.full.max(now) + spent;
         bucket.unreported += spent;
-        if bucket.full > now + SECOND && bucket.unreported * 8 >= SECOND {
+        let filled = bucket.full - now;
+        if filled > SECOND && bucket.unreported * 8 >= SECOND {
             bucket.unreported = Duration::ZERO;
-            let filled = bucket.full - now;
             self.updates.push((claim.clone(), filled));
         }
+        RateReceipt { claim, spent, filled }
+    }
+
+    /// Applies a receipt to a worker's token bucket.
+    pub(crate) fn confirm(&mut self, now: Instant, receipt: &RateReceipt) {
+        let bucket = self.bucket(now, &receipt.claim);
+        bucket.full = bucket.full.max(now + receipt.filled);
+        // The bucket may have been evicted since the report.
+        bucket.unconfirmed = bucket.unconfirmed.saturating_sub(receipt.spent);
     }
 
     /// Applies the node-wide usage from the control plane to a worker's token bucket. `filled` is
@@ -90,7 +166,7 @@ impl Rates {
 
     /// Evicts token buckets to make space for a new one.
     ///
-    /// Completely refilled buckets are removed first, because they are equivalent to new ones.
+    /// Completely refilled buckets are removed first, because they limit no request.
     /// Finding them is slow, so that scan runs at most eight times per second. If there is still no
     /// space, an arbitrary bucket is evicted (the next after `claim` in key order), which is
     /// unlikely to belong to a heavy user.
@@ -124,11 +200,15 @@ mod tests {
         Claim { quota: Quota::AddressRequests, owner }
     }
 
+    fn limit(address: u32, most: u32, workers: u16) -> RateLimit {
+        RateLimit { claim: claim(address), most, workers }
+    }
+
     #[test]
     fn rate_limit_allows_a_one_second_burst_and_then_a_steady_rate() {
         for most in [1, 3, 100, 1_000_000_000] {
             let (mut rates, mut now) = (Rates::default(), Instant::from_nanos(5));
-            let mut take = |now| rates.take(now, &claim(1), most, 1);
+            let mut take = |now| rates.take(now, &limit(1, most, 1)) == Verdict::Allowed;
             let first = (0..most.min(1000)).filter(|_| take(now)).count();
             assert_eq!(first, usize::try_from(most.min(1000)).unwrap());
             if most > 1000 {
@@ -142,32 +222,42 @@ mod tests {
         }
     }
 
-    /// Sends requests to random workers, faster than the limit allows.
+    /// Sends requests to random workers, faster than the limit allows. The workers exchange
+    /// messages with the control plane once per `interval` milliseconds.
     #[test]
     fn rate_limit_across_workers_overshoots_by_at_most_half_a_second() {
-        for (workers, most) in [(2, 10), (2, 100), (8, 100), (16, 1_000), (64, 50)] {
+        let limits = [(2, 10), (2, 100), (8, 100), (16, 1_000), (64, 50)];
+        for ((workers, most), interval) in limits.into_iter().flat_map(|it| [(it, 1), (it, 200)]) {
             let mut dice = Seed::from_u64(u64::from(workers)).roll();
             let mut all: Vec<Rates> = (0..workers).map(|_| Rates::default()).collect();
             let (mut node, mut taken) = (Rates::default(), 0);
-            for millisecond in 0..10_000 {
-                let now = Instant::ZERO + Duration::from_millis(millisecond);
+            for millisecond in 1..10_000 {
+                let now = Instant::ZERO + Duration::from_millis(u64::from(millisecond));
                 for _ in 0..10 {
                     let at = usize::try_from(dice.below(u64::from(workers))).unwrap();
-                    taken += u32::from(all[at].take(now, &claim(1), most, workers));
-                    for (claim, spent) in all[at].take_updates().into_iter().flatten() {
-                        node.add(now, &claim, spent);
-                    }
+                    let verdict = all[at].take(now, &limit(1, most, workers));
+                    taken += u32::from(verdict == Verdict::Allowed);
                 }
-                for (claim, filled) in node.take_updates().into_iter().flatten() {
-                    for worker in &mut all {
-                        worker.apply_update(now, &claim, filled);
-                    }
+                if millisecond % interval == 0 {
+                    synchronize(now, &mut node, &mut all);
                 }
-                let seconds = u32::try_from(millisecond / 1000).unwrap();
-                let allowed = most * (seconds + 2) + most / 2 + u32::from(workers);
+                let allowed = most + most * millisecond / 1000 + most / 2 + u32::from(workers);
                 assert!(taken <= allowed, "{workers} {most}: {taken} after {millisecond} ms");
             }
             assert!(taken >= most * 10, "{workers} {most}: {taken}");
+        }
+    }
+
+    fn synchronize(now: Instant, node: &mut Rates, workers: &mut [Rates]) {
+        for worker in &mut *workers {
+            for (claim, spent) in worker.take_updates().into_iter().flatten() {
+                worker.confirm(now, &node.add(now, claim, spent));
+            }
+        }
+        for (claim, filled) in node.take_updates().into_iter().flatten() {
+            for worker in &mut *workers {
+                worker.apply_update(now, &claim, filled);
+            }
         }
     }
 
@@ -176,8 +266,8 @@ mod tests {
         let (mut rates, mut let_through) = (Rates::default(), 0);
         for address in 0..200_000_u32 {
             let now = Instant::from_nanos(u64::from(address) * 1_000);
-            assert!(rates.take(now, &claim(address.reverse_bits()), 1, 1));
-            let_through += u32::from(rates.take(now, &claim(7), 10, 1));
+            assert_eq!(rates.take(now, &limit(address.reverse_bits(), 1, 1)), Verdict::Allowed);
+            let_through += u32::from(rates.take(now, &limit(7, 10, 1)) == Verdict::Allowed);
             assert!(rates.buckets.len() <= BUCKETS_MAX);
         }
         assert!(let_through < 100, "{let_through}");

@@ -409,6 +409,11 @@ impl Call {
         (&self.upload, &self.download)
     }
 
+    /// Returns whether the call is waiting for a target.
+    pub(crate) const fn is_seeking(&self) -> bool {
+        matches!(self.stage, Stage::Seeking(_))
+    }
+
     /// Returns how much of the response has been sent.
     pub(crate) const fn response(&self) -> Response {
         self.response

@@ -332,6 +332,10 @@ impl Node {
             ToNode::History(input) => self.send_to_history(*input),
             ToNode::Traffic(batch) => self.count_traffic(now, batch),
             ToNode::Usage(usage) => self.handle_usage(now, usage),
+            ToNode::RateUsage(worker, usage) => {
+                let receipts = self.count_rate_usage(now, usage);
+                self.send_to_worker(worker, ToWorker::RateReceipts(receipts));
+            }
         }
     }
 

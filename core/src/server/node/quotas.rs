@@ -3,7 +3,7 @@
 
 use super::Node;
 use super::tenant_quotas::TenantQuotas;
-use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, Rates, Ruling, Usage};
+use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, RateReceipt, Rates, Ruling, Usage};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
@@ -43,14 +43,6 @@ struct PendingClaim {
 impl Quotas {
     pub(super) fn new(settings: Arc<Settings>) -> Self {
         Self { settings, ..Self::default() }
-    }
-
-    /// Adds a worker's usage of rate limits. Returns the update for all workers, if there is one.
-    fn spend(&mut self, now: Instant, all: Vec<(Claim, Duration)>) -> Option<ToWorker> {
-        for (claim, spent) in all {
-            self.rates.add(now, &claim, spent);
-        }
-        Some(ToWorker::Ruling(Ruling::Spent(Arc::new(self.rates.take_updates()?))))
     }
 
     /// Grants or refuses a connection's request to reserve quota. A tunnel has a routing `key`.
@@ -145,14 +137,25 @@ impl Quotas {
 }
 
 impl Node {
+    /// Adds a worker's usage of rate limits, and notifies all workers of the exceeded limits.
+    pub(super) fn count_rate_usage(
+        &mut self,
+        now: Instant,
+        usage: Vec<(Claim, Duration)>,
+    ) -> Vec<RateReceipt> {
+        let rates = &mut self.quotas.rates;
+        let receipts =
+            usage.into_iter().map(|(claim, spent)| rates.add(now, claim, spent)).collect();
+        if let Some(exceeded) = rates.take_updates() {
+            self.broadcast(&ToWorker::Ruling(Ruling::Spent(Arc::new(exceeded))));
+        }
+        receipts
+    }
+
     /// Handles a worker's report of rate limit usage, or its request to reserve or release quota.
     pub(super) fn handle_usage(&mut self, now: Instant, usage: Usage) {
         match usage {
-            Usage::Spent(all) => {
-                if let Some(sums) = self.quotas.spend(now, all) {
-                    self.broadcast(&sums);
-                }
-            }
+            Usage::Spent(all) => drop(self.count_rate_usage(now, all)),
             Usage::Claimed(worker, conn, endpoint, claims) => {
                 let endpoint = endpoint.map(RouteKey::decode);
                 let (who, registry) =

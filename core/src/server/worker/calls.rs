@@ -16,24 +16,18 @@ use crate::proxy::call::{Call, Placement, Remainder};
 use crate::routing::{
     Failure, HEADER, Place, Protocol, RouteKey, Tried, Upstream, choose, choose_sticky,
 };
-use crate::server::check::Decision;
 use crate::server::connection::{Connection, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
 
 impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
-    /// against rate limits.
+    /// against rate limits. The call can wait for the control plane's receipt for earlier requests.
     pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<RevokedName>) {
         if self.role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none() {
-            let CallId { conn, serial, .. } = pending.call;
-            if let Err(quota) = self.charge_call(&pending.endpoint, token) {
-                return self.decide(conn, &Decision::Quota(serial, Err(quota)));
-            }
-            if self.has_tenants() && !self.charge_tenant(&pending.endpoint) {
-                return self.decide(conn, &Decision::TenantRateExceeded(serial));
-            }
+            self.charge_call(pending, token);
+        } else {
+            self.begin(pending, false);
         }
-        self.begin(pending, false);
     }
 
     fn report_ejections(&mut self) {

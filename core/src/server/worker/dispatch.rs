@@ -4,12 +4,12 @@ use super::Worker;
 use super::authorizer::Authorizer;
 use super::authorizer::Share;
 use super::connections::Kind;
-use crate::access::quotas::{Owner, Quota};
+use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::interface::host::{self, Port};
 use crate::proxy::answer;
 use crate::routing::{Place, RouteKey};
-use crate::server::check::{Check, Decision};
+use crate::server::check::Check;
 use crate::server::connection::Action;
 use crate::server::message::{ToDriver, ToNode, ToWorker};
 
@@ -71,10 +71,7 @@ impl Worker {
     fn check(&mut self, conn: ConnId, check: Check) {
         let is_routed = |id: &_| !self.routes.of(&RouteKey::http(Clone::clone(id))).is_empty();
         match check {
-            Check::RateLimit(serial, address) => {
-                let ruling = self.spend(Quota::AddressRequests, || Owner::at(address));
-                self.decide(conn, &Decision::Quota(serial, ruling));
-            }
+            Check::RateLimit(serial, address) => self.charge_address(conn, serial, address),
             Check::Online(serial, endpoint) => {
                 let status = if is_routed(&endpoint) { 200 } else { 404 };
                 self.deliver_reply((conn, Some(serial)), answer::plain(status, ""));
@@ -179,6 +176,7 @@ impl Worker {
                 self.report_ports();
             }
             ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
+            ToWorker::RateReceipts(receipts) => self.handle_receipts(&receipts),
             ToWorker::Bandwidth(report) => self.shaper.on_report(self.clock.now(), &report),
         }
     }

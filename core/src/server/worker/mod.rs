@@ -18,6 +18,7 @@ mod overload;
 mod pings;
 mod public_ports;
 mod quotas;
+mod rates;
 mod refusals;
 mod shortcuts;
 mod snapshots;
@@ -124,6 +125,8 @@ pub struct Worker {
     shares_objects: bool,
     /// The token buckets for rate limits.
     rates: Rates,
+    /// The requests that wait for the control plane because of a rate limit.
+    deferred: rates::Deferred,
     shaper: Shaper,
     /// The number of workers, which share the limits of tenants.
     workers: u16,
@@ -179,6 +182,7 @@ impl Worker {
             registry_sweep: None,
             shares_objects: assembly.shares_objects(),
             rates: Rates::default(),
+            deferred: rates::Deferred::default(),
             shaper: Shaper::new(assembly.workers),
             workers: assembly.workers,
             admin_requests: OpenRequests::default(),

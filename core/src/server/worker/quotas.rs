@@ -1,10 +1,8 @@
-//! Quota enforcement in a worker. Rate limits are checked locally, and all other quotas by the
-//! control plane.
+//! Connection and tunnel quotas in a worker. The control plane decides on each of them.
 
 use super::Worker;
 use super::connections::QuotaState;
-use crate::access::auth::RevokedName;
-use crate::access::quotas::{Claim, Exceeded, Owner, Quota, Ruling, Usage};
+use crate::access::quotas::{Claim, Exceeded, Ruling, Usage};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -12,7 +10,7 @@ use crate::interface::host::{Action, Port};
 use crate::interface::note::Note;
 use crate::routing::RouteKey;
 use crate::server::admit::RESERVE;
-use crate::server::check::{Decision, TENANT_RATE};
+use crate::server::check::Decision;
 use crate::server::message::ToNode;
 
 impl Worker {
@@ -87,63 +85,12 @@ impl Worker {
         self.remove(conn);
     }
 
-    /// Counts a client's call against the rate limits of its token's subject and of its endpoint.
-    pub(super) fn charge_call(
-        &mut self,
-        endpoint: &RouteKey,
-        token: Option<RevokedName>,
-    ) -> Result<(), Quota> {
-        if let Some(subject) = token {
-            self.spend(Quota::TokenRequests, || Owner::Token(subject))?;
-        }
-        self.spend(Quota::EndpointRequests, || Owner::Endpoint(endpoint.id.clone()))
-    }
-
-    /// Counts a client's call against its tenant's rate limit. Returns whether the call is allowed.
-    pub(super) fn charge_tenant(&mut self, key: &RouteKey) -> bool {
-        let (now, name) = (self.clock.now(), key.id.tenant_name());
-        let limit = self.snapshot.registry.tenant(name).and_then(|tenant| tenant.limits.requests);
-        let Some(most) = limit.map(|it| u32::try_from(it).unwrap_or(u32::MAX)) else { return true };
-        // The released enums cannot grow. No other rate limit uses this combination.
-        let claim =
-            Claim { quota: Quota::EndpointRequests, owner: Owner::Token(RevokedName::new(name)) };
-        let is_allowed = self.rates.take(now, &claim, most, self.workers);
-        if !is_allowed && let Some(suppressed) = self.refusals.throttle_quota(claim.quota, now) {
-            let note = Note::Exceeded { quota: TENANT_RATE, owner: name.into(), suppressed };
-            self.actions.push_back(Action::Note(note));
-        }
-        is_allowed
-    }
-
-    /// Counts one request against a rate limit, if that limit is configured.
-    pub(super) fn spend(
-        &mut self,
-        quota: Quota,
-        owner: impl FnOnce() -> Owner,
-    ) -> Result<(), Quota> {
-        let Some(most) = self.settings.quotas.get(quota) else { return Ok(()) };
-        let claim = Claim { quota, owner: owner() };
-        let (now, workers) = (self.clock.now(), self.settings.quotas.workers);
-        if self.rates.take(now, &claim, most, workers) {
-            return Ok(());
-        }
-        self.exceeded(&claim);
-        Err(quota)
-    }
-
     /// Logs an exceeded quota, subject to log throttling.
-    fn exceeded(&mut self, claim: &Claim) {
+    pub(super) fn exceeded(&mut self, claim: &Claim) {
         if let Some(suppressed) = self.refusals.throttle_quota(claim.quota, self.clock.now()) {
             let (quota, owner) =
                 (claim.tenant_limit().unwrap_or(claim.quota.key()), claim.owner.text());
             self.actions.push_back(Action::Note(Note::Exceeded { quota, owner, suppressed }));
-        }
-    }
-
-    /// Sends pending rate limit usage to the control plane.
-    pub(super) fn report_usage(&mut self) {
-        if let Some(updates) = self.rates.take_updates() {
-            self.send_to_node(ToNode::Usage(Usage::Spent(updates)));
         }
     }
 }

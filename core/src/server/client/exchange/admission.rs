@@ -4,6 +4,7 @@
 use super::registration::Registration;
 use super::{Exchange, login};
 use crate::access::endpoints::{Rule, basic_challenge};
+use crate::access::quotas::TENANT_RATE;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
@@ -13,7 +14,7 @@ use crate::proxy::answer::Reply;
 use crate::routing::EndpointId;
 use crate::server::admin::Intake;
 use crate::server::admit::{Admission, Credentials, Refusal, Visit, check_request};
-use crate::server::check::{Check, Decision, LoginStep, TENANT_RATE};
+use crate::server::check::{Check, Decision, LoginStep};
 use crate::server::client::Client;
 use crate::server::connection::Action;
 use crate::server::login::Error;
@@ -207,11 +208,14 @@ impl Exchange {
     /// Continues or refuses the request that `decision` applies to, if there is one.
     pub(in crate::server::client) fn resume(&mut self, client: &mut Client, decision: &Decision) {
         let applies = match decision {
-            Decision::Quota(serial, _)
-            | Decision::Password(serial, _)
+            // The request may have been answered while it waited for a rate limit.
+            Decision::Quota(serial, _) | Decision::TenantRateExceeded(serial) => {
+                let is_seeking = self.request.call.as_ref().is_some_and(|call| call.is_seeking());
+                *serial == self.serial && (is_seeking || self.request.suspended.is_some())
+            }
+            Decision::Password(serial, _)
             | Decision::Session(serial, _)
-            | Decision::Login(serial, _)
-            | Decision::TenantRateExceeded(serial) => *serial == self.serial,
+            | Decision::Login(serial, _) => *serial == self.serial,
             Decision::ReviewSessions => return self.review_session(client),
             Decision::Token((Port::Admin, _), _) | Decision::Reply(..) => {
                 return self.resume_api(client, decision);

@@ -1,0 +1,156 @@
+//! Rate limit enforcement in a worker.
+
+use super::Worker;
+use crate::access::auth::RevokedName;
+use crate::access::quotas::{Claim, Owner, Quota, RateLimit, RateReceipt, Verdict};
+use crate::basics::id::ConnId;
+use crate::basics::prelude::*;
+use crate::basics::sorted_map::SortedMap;
+use crate::proxy::call::Call;
+use crate::routing::EndpointId;
+use crate::server::check::Decision;
+use crate::server::message::{PendingCall, ToNode};
+
+/// The requests that wait for a receipt, by rate limit and in the order of their arrival.
+#[derive(Default, Debug)]
+pub(super) struct Deferred {
+    queues: SortedMap<Claim, VecDeque<Charge>>,
+    total: usize,
+}
+
+impl Deferred {
+    /// Returns whether another request may wait for `limit`. More than one bucket's worth of
+    /// requests could not be admitted anyway.
+    fn has_room(&self, limit: &RateLimit) -> bool {
+        let waiting = self.queues.get(&limit.claim).map_or(0, VecDeque::len);
+        self.total < DEFERRED_MAX && u32::try_from(waiting).is_ok_and(|it| it < limit.most)
+    }
+
+    fn push(&mut self, claim: Claim, charge: Charge) {
+        self.total += 1;
+        self.queues.entry(claim).or_default().push_back(charge);
+    }
+
+    /// Returns the limit that the first request in the queue of `claim` waits for.
+    fn next_limit(&self, claim: &Claim) -> Option<&RateLimit> {
+        self.queues.get(claim)?.front()?.limits.iter().flatten().next()
+    }
+
+    fn pop(&mut self, claim: &Claim) -> Option<Charge> {
+        let queue = self.queues.get_mut(claim)?;
+        let charge = queue.pop_front()?;
+        if queue.is_empty() {
+            self.queues.remove(claim);
+        }
+        self.total -= 1;
+        Some(charge)
+    }
+}
+
+/// A request, and the rate limits that have yet to count it.
+#[derive(Debug)]
+struct Charge {
+    conn: ConnId,
+    serial: u64,
+    limits: [Option<RateLimit>; 3],
+    /// The call that starts if the limits allow it. Without a call, the connection receives the
+    /// decision and continues its own checks.
+    call: Option<Box<PendingCall>>,
+}
+
+impl Worker {
+    /// Counts a request against the rate limit of its client's address.
+    pub(super) fn charge_address(&mut self, conn: ConnId, serial: u64, address: IpAddr) {
+        let limits = [self.rate_limit(Quota::AddressRequests, || Owner::at(address)), None, None];
+        self.charge(Charge { conn, serial, limits, call: None });
+    }
+
+    /// Starts a client's call if the rate limits of its token's subject, its endpoint and its
+    /// tenant allow it.
+    pub(super) fn charge_call(&mut self, call: Box<PendingCall>, token: Option<RevokedName>) {
+        let endpoint = &call.endpoint.id;
+        let limits = [
+            token.and_then(|it| self.rate_limit(Quota::TokenRequests, || Owner::Token(it))),
+            self.rate_limit(Quota::EndpointRequests, || Owner::Endpoint(endpoint.clone())),
+            self.tenant_rate_limit(endpoint),
+        ];
+        let (conn, serial) = (call.call.conn, call.call.serial);
+        self.charge(Charge { conn, serial, limits, call: Some(call) });
+    }
+
+    fn rate_limit(&self, quota: Quota, owner: impl FnOnce() -> Owner) -> Option<RateLimit> {
+        let (most, workers) = (self.settings.quotas.get(quota)?, self.settings.quotas.workers);
+        Some(RateLimit { claim: Claim { quota, owner: owner() }, most, workers })
+    }
+
+    fn tenant_rate_limit(&self, endpoint: &EndpointId) -> Option<RateLimit> {
+        let name = self.has_tenants().then(|| endpoint.tenant_name())?;
+        let most = self.snapshot.registry.tenant(name)?.limits.requests?;
+        let owner = Owner::Token(RevokedName::new(name));
+        let claim = Claim { quota: Quota::EndpointRequests, owner };
+        let most = u32::try_from(most).unwrap_or(u32::MAX);
+        Some(RateLimit { claim, most, workers: self.workers })
+    }
+
+    /// Continues, refuses or defers a request.
+    fn charge(&mut self, mut charge: Charge) {
+        let (conn, serial) = (charge.conn, charge.serial);
+        for slot in &mut charge.limits {
+            let Some(limit) = slot else { continue };
+            match self.rates.take(self.clock.now(), limit) {
+                Verdict::Allowed => *slot = None,
+                Verdict::Deferred if self.deferred.has_room(limit) => {
+                    return self.deferred.push(limit.claim.clone(), charge);
+                }
+                Verdict::Deferred | Verdict::Refused => {
+                    return self.refuse_over_rate(conn, serial, &limit.claim);
+                }
+            }
+        }
+        match charge.call {
+            Some(call) => self.begin(call, false),
+            None => self.decide(conn, &Decision::Quota(serial, Ok(()))),
+        }
+    }
+
+    fn refuse_over_rate(&mut self, conn: ConnId, serial: u64, claim: &Claim) {
+        self.exceeded(claim);
+        let decision = match claim.tenant_limit() {
+            Some(_) => Decision::TenantRateExceeded(serial),
+            None => Decision::Quota(serial, Err(claim.quota)),
+        };
+        self.decide(conn, &decision);
+    }
+
+    /// Applies the control plane's receipts, and retries the requests that wait for them.
+    pub(crate) fn handle_receipts(&mut self, receipts: &[RateReceipt]) {
+        for receipt in receipts {
+            self.rates.confirm(self.clock.now(), receipt);
+            while let Some(limit) = self.deferred.next_limit(&receipt.claim)
+                && !self.rates.defers(self.clock.now(), limit)
+                && let Some(charge) = self.deferred.pop(&receipt.claim)
+            {
+                if !self.is_abandoned(&charge) {
+                    self.charge(charge);
+                }
+            }
+        }
+    }
+
+    /// Returns whether a deferred call was aborted or answered in the meantime. Its serial number
+    /// can belong to the connection's next request by now.
+    fn is_abandoned(&self, charge: &Charge) -> bool {
+        let call = self.conns.get(charge.conn).and_then(|it| it.connection().call(charge.serial));
+        charge.call.is_some() && !call.is_some_and(Call::is_seeking)
+    }
+
+    /// Sends pending rate limit usage to the control plane.
+    pub(super) fn report_usage(&mut self) {
+        if let Some(usage) = self.rates.take_updates() {
+            self.send_to_node(ToNode::RateUsage(self.id, usage));
+        }
+    }
+}
+
+/// The maximum number of requests that wait for receipts in one worker.
+const DEFERRED_MAX: usize = 4_096;
