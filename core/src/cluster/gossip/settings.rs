@@ -1,30 +1,84 @@
 //! Gossip configuration.
 
 use super::keys::Ring;
-use super::member::NodeId;
+use super::member::{NOTE_PROGRAM, NodeId};
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 
 /// The gossip configuration of one node.
+///
+/// Start with [`Settings::new`], and then change the fields that you need. All nodes of a cluster
+/// must have the same cluster name and keys.
+///
+/// # Examples
+///
+/// ```
+/// use pico_core::gossip::{Key, NodeId, Ring, Settings};
+/// use pico_core::id::Boot;
+/// use std::time::UNIX_EPOCH;
+///
+/// # let random_number: u64 = 7;
+/// # let secret = &Key::new([7; 32]).reveal();
+/// let id = NodeId::parse(b"node-1")?;
+/// // `random_number` comes from the operating system.
+/// let instance = Boot(random_number.max(1));
+/// let generation = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
+/// let mut settings = Settings::new(id, instance, "192.0.2.1:8004".parse()?, generation);
+///
+/// // `secret` is the output of `pico keygen` or `openssl rand -base64 32`.
+/// settings.keys = Ring::from_iter([Key::parse(secret.trim())?]);
+/// # Ok::<(), Box<dyn std::error::Error>>(())
+/// ```
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The cluster name, 1 to 64 bytes. Messages from other clusters are ignored.
     pub cluster: String,
-    /// The cluster's keyring. If it is empty, datagrams are not encrypted.
+    /// The keys that encrypt and authenticate datagrams. Without keys, anyone who can reach the
+    /// gossip port can impersonate a member.
+    ///
+    /// The keys do not protect TCP connections unless the driver encrypts those too.
     pub keys: Ring,
-    /// This node's instance ID.
+    /// This node's instance ID, which must not be 0.
     pub boot: Boot,
-    /// The node's start time, in milliseconds since the Unix epoch. It is capped at
-    /// [`GENERATION_MAX`](super::GENERATION_MAX).
+    /// The node's start time, in milliseconds since the Unix epoch. A time far in the future is
+    /// capped, so that a wrong clock cannot keep the node out of the cluster.
     pub generation: u64,
-    /// This node's ID.
+    /// This node's ID, which is unique in the cluster.
     pub id: NodeId,
-    /// The advertised address of the gossip port.
+    /// The address at which other nodes reach this node's gossip port, over both UDP and TCP. It
+    /// must have a unicast IP address and a nonzero port.
     pub addr: SocketAddr,
-    /// Key-value metadata that this node advertises to the cluster.
+    /// Key-value metadata that this node advertises to the cluster: at most 8 entries, with values
+    /// of at most 64 bytes. Key 1 holds the software version.
     pub notes: alloc::vec::Vec<(u8, Arc<str>)>,
     /// Protocol intervals and timeouts.
     pub pace: Pace,
+}
+
+impl Settings {
+    /// Creates settings with the defaults of `pico server`: the cluster name `pico`, no keys, the
+    /// default timing, and this crate's version as the only metadata.
+    ///
+    /// - `id` names the node. Choose a name that is unique in the cluster and stays the same across
+    ///   restarts, such as the host name.
+    /// - `instance` identifies this run of the node. Generate a random, nonzero number at every
+    ///   start. If a restarted node reuses the number, its peers keep its outdated endpoints.
+    /// - `addr` is the address at which other nodes reach the gossip port. It cannot be `0.0.0.0`
+    ///   or have port 0, so bind the port first if the system chooses its number.
+    /// - `generation` is the current time, in milliseconds since the Unix epoch. Of two instances
+    ///   with the same `id`, the higher generation replaces the lower. A test can count from 1.
+    pub fn new(id: NodeId, instance: Boot, addr: SocketAddr, generation: u64) -> Self {
+        Self {
+            cluster: "pico".into(),
+            keys: Ring::default(),
+            boot: instance,
+            generation,
+            id,
+            addr,
+            notes: alloc::vec![(NOTE_PROGRAM, env!("CARGO_PKG_VERSION").into())],
+            pace: Pace::default(),
+        }
+    }
 }
 
 /// Gossip timing: intervals and timeouts. All nodes of a cluster should use the same values.
