@@ -33,7 +33,7 @@ impl From<RouteChange> for Change {
 impl Routes {
     /// Returns the upstreams that serve `endpoint`.
     pub fn get(&self, endpoint: &EndpointId) -> &[Upstream] {
-        self.of(&RouteKey::decode(endpoint.clone()))
+        self.upstreams(&RouteKey::decode(endpoint.clone()))
     }
 
     /// Iterates over all endpoints and their upstreams.

@@ -103,7 +103,7 @@ impl Routes {
     }
 
     /// Returns the upstreams of an endpoint.
-    pub(crate) fn of(&self, key: &RouteKey) -> &[Upstream] {
+    pub(crate) fn upstreams(&self, key: &RouteKey) -> &[Upstream] {
         let (group, shard) = shard_of(&key.encode());
         let shard = self.groups.get(group).and_then(|group| group.get(shard));
         let held = shard.expect("group and shard indexes are less than FAN").get(key);
@@ -149,7 +149,7 @@ impl Routes {
 
     /// Applies one change to the table.
     pub(crate) fn update(&mut self, &RouteChange { ref key, place, weight }: &RouteChange) {
-        let others = self.of(key).iter().copied().filter(|held| held.place != place);
+        let others = self.upstreams(key).iter().copied().filter(|held| held.place != place);
         let upstreams: Arc<[_]> =
             others.chain(weight.map(|weight| Upstream { place, weight })).collect();
         let encoded = key.encode();

@@ -84,7 +84,7 @@ impl Store {
     /// Remembers an endpoint that has lost its last upstream, so that requests for it are not taken
     /// for requests for an invented name.
     pub(crate) fn on_upstream_removed(&mut self, endpoint: &RouteKey, routes: &Routes) {
-        if !routes.of(endpoint).is_empty() {
+        if !routes.upstreams(endpoint).is_empty() {
             return;
         }
         if self.erased.get(endpoint.id.tenant_name()).is_some_and(|(_, is_reused)| !is_reused) {
@@ -128,7 +128,7 @@ impl Store {
         self.erased.get(key.id.tenant_name()).is_some_and(|(at, is_reused)| {
             reading.since <= *at
                 || reading.traces.iter().flatten().any(|trace| trace.began <= *at)
-                || !is_reused && reading.routed && routes.of(key).is_empty()
+                || !is_reused && reading.routed && routes.upstreams(key).is_empty()
         })
     }
 
@@ -139,7 +139,7 @@ impl Store {
         for mut reading in batch.readings {
             let is_known = |key: &RouteKey| {
                 reading.routed
-                    || !routes.of(key).is_empty()
+                    || !routes.upstreams(key).is_empty()
                     || self.endpoints.contains_key(key)
                     || self.departed.iter().any(|generation| generation.contains(key))
             };

@@ -89,7 +89,7 @@ impl Balance {
         // Returns the weight of the upstream that the change affects, and the number of this node's
         // tunnels for the endpoint. Called before and after the change.
         let count = |routes: &Routes| {
-            let upstreams = routes.of(endpoint);
+            let upstreams = routes.upstreams(endpoint);
             (weight(upstreams, place), local(upstreams))
         };
         let (before, own_before) = count(routes);

@@ -84,7 +84,7 @@ impl Evacuation {
 
     /// Handles a change of an endpoint's routes.
     pub(super) fn update(&mut self, now: Instant, routes: &Routes, endpoint: &RouteKey) {
-        let (upstreams, available) = (routes.of(endpoint), routes.availability(endpoint));
+        let (upstreams, available) = (routes.upstreams(endpoint), routes.availability(endpoint));
         let here = local(upstreams);
         if here == 0 && !self.endpoints.contains_key(endpoint) {
             return;
@@ -124,7 +124,7 @@ impl Evacuation {
             pacer.on_answer(now, &endpoint);
         }
         if self.dependent.contains(&endpoint) {
-            let enough = local(routes.of(&endpoint)).saturating_mul(RETURNS_MAX);
+            let enough = local(routes.upstreams(&endpoint)).saturating_mul(RETURNS_MAX);
             let returns = self.returns.entry(endpoint).or_default();
             *returns = returns.saturating_add(1);
             self.pinned += usize::from(*returns == enough);

@@ -54,7 +54,7 @@ impl Node {
     /// Updates this node's directory entry about the availability of its tunnels for `endpoint`.
     pub(super) fn advertise_availability(&mut self, endpoint: &RouteKey) {
         let available = self.routes.availability(endpoint);
-        let local = self.routes.of(endpoint).iter().filter(|one| !one.place.is_remote());
+        let local = self.routes.upstreams(endpoint).iter().filter(|one| !one.place.is_remote());
         let is_complete = local.clone().all(|one| available.includes(one.place));
         let count: u32 = local.map(|one| available.tunnels(*one)).sum();
         let count = (!is_complete).then_some(count);
@@ -68,7 +68,7 @@ impl Node {
             self.health.pruned = Some(now);
             self.health.ejected.retain(|_, until| now < *until);
         }
-        let is_routed = self.routes.of(&endpoint).iter().any(|one| one.place == place)
+        let is_routed = self.routes.upstreams(&endpoint).iter().any(|one| one.place == place)
             || self.routes.substitutes(&endpoint).iter().any(|(other, _)| *other == place);
         let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(place));
         if let Some(cause) = cause.filter(|_| is_routed) {
@@ -109,7 +109,7 @@ impl Node {
     fn add_places(&self, row: &EndpointRow, details: &mut HealthDetails) {
         let endpoint = &RouteKey::decode(row.endpoint.clone());
         let (now, available) = (self.clock.now(), self.routes.availability(endpoint));
-        for upstream @ &Upstream { place, weight } in self.routes.of(endpoint) {
+        for upstream @ &Upstream { place, weight } in self.routes.upstreams(endpoint) {
             let tunnels = available.tunnels(*upstream);
             let until = self.health.ejected.get(&(endpoint.clone(), place));
             let ejected = if until.is_some_and(|until| now < *until) { tunnels } else { 0 };

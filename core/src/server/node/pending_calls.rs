@@ -53,7 +53,7 @@ impl PendingCalls {
         let served = is_served(&call, routes);
         // Just after this process resumes from a suspension, a call may have failed even though the
         // other node is healthy, so try that node again.
-        let known = !routes.of(&call.endpoint).is_empty();
+        let known = !routes.upstreams(&call.endpoint).is_empty();
         let again = known && self.catching_up.is_some() && call.tried.is_some();
         let all_stale = call.tried.is_some_and(|tried| tried.failure == Failure::Stale);
         if served && !again && !all_stale {
@@ -83,7 +83,7 @@ impl PendingCalls {
             let calls = self.calls.iter_mut().filter(|held| held.call.endpoint == *endpoint);
             calls.for_each(|held| held.all_stale = false);
         }
-        if !routes.of(endpoint).is_empty() {
+        if !routes.upstreams(endpoint).is_empty() {
             self.gone.remove(endpoint);
         } else if self.gone.len() < GONE_MAX {
             self.gone.insert(endpoint.clone(), now);
@@ -163,7 +163,7 @@ impl Node {
 /// failed does not count, because gossip about its removal may still be in transit.
 fn is_served(call: &PendingCall, routes: &Routes) -> bool {
     let tried = call.tried.map(|tried| tried.place);
-    routes.of(&call.endpoint).iter().any(|upstream| Some(upstream.place) != tried)
+    routes.upstreams(&call.endpoint).iter().any(|upstream| Some(upstream.place) != tried)
 }
 
 /// How long gossip about a new endpoint may take to arrive from another node.

@@ -70,7 +70,7 @@ impl Precedence {
     /// saves an endpoint with thousands of agents a review of all tunnels for each one.
     fn is_replica(&self, key: &RouteKey, place: Place, routes: &Routes) -> bool {
         let Some((this, _)) = self.tunnels.get(&place) else { return false };
-        let others = routes.of(key).iter().filter(|it| it.place != place);
+        let others = routes.upstreams(key).iter().filter(|it| it.place != place);
         let agents = others.filter_map(|it| self.tunnels.get(&it.place)).map(|(agent, _)| agent);
         let mut peers = agents.filter(|agent| agent.protection == this.protection);
         peers.next().is_some_and(|first| peers.any(|agent| agent.instance != first.instance))
@@ -79,7 +79,8 @@ impl Precedence {
     /// Returns all targets of an endpoint: those on standby, followed by those in the routes.
     fn targets(&self, key: &RouteKey, routes: &Routes) -> Vec<(Place, Target)> {
         let standby = self.standby.get(key).into_iter().flatten().map(|(at, it)| (*at, *it));
-        let upstreams = routes.of(key).iter().map(|it| (it.place, Target::Upstream(it.weight)));
+        let upstreams =
+            routes.upstreams(key).iter().map(|it| (it.place, Target::Upstream(it.weight)));
         let shortcuts = routes.substitutes(key).iter().map(|it| (it.0, Target::Shortcut(it.1)));
         standby.chain(upstreams).chain(shortcuts).collect()
     }
@@ -259,7 +260,8 @@ impl Node {
         is_partly_open: bool,
     ) -> Vec<Text> {
         let mut names: Vec<_> = self.restrictions(key).iter().map(|it| it.name().into()).collect();
-        if !is_partly_open && self.routes.of(key).iter().all(|it| self.is_protected(key, it.place))
+        if !is_partly_open
+            && self.routes.upstreams(key).iter().all(|it| self.is_protected(key, it.place))
         {
             let is_tcp = key.protocol == Protocol::Tcp;
             names.push(if is_tcp { Restriction::Private.name() } else { "agent" }.into());
@@ -271,7 +273,7 @@ impl Node {
     /// node's serving agents lack.
     pub(in crate::server) fn partly_open(&self) -> impl Iterator<Item = &RouteKey> {
         self.precedence.advertised.keys().filter(|key| {
-            let mut local = self.routes.of(key).iter().filter(|it| !it.place.is_remote());
+            let mut local = self.routes.upstreams(key).iter().filter(|it| !it.place.is_remote());
             local.any(|it| !self.is_protected(key, it.place))
         })
     }

@@ -98,7 +98,7 @@ impl Quotas {
     ) -> Vec<Action<Message>> {
         let mut rulings = Vec::new();
         for pending in core::mem::take(&mut self.pending) {
-            let places = routes.of(&pending.endpoint).iter().map(|upstream| upstream.place);
+            let places = routes.upstreams(&pending.endpoint).iter().map(|upstream| upstream.place);
             let silent = places.filter(|place| suspected.contains(place));
             let silent = silent.filter_map(|place| match place {
                 Place::Tunnel { worker, conn } => Some((worker, conn)),

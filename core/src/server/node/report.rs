@@ -195,7 +195,7 @@ impl Node {
     }
 
     fn endpoint(&self, endpoint: &RouteKey) -> Option<EndpointReport> {
-        self.routes.of(endpoint).first()?;
+        self.routes.upstreams(endpoint).first()?;
         let (row, mut places) = self.row(endpoint);
         places.truncate(PLACES_SHOWN);
         Some(EndpointReport { row, places })
@@ -211,7 +211,7 @@ impl Node {
     pub(in crate::server) fn row(&self, endpoint: &RouteKey) -> (EndpointRow, Vec<PlaceRow>) {
         let mut places: Vec<PlaceRow> = Vec::new();
         let mut here = 0;
-        for upstream in self.routes.of(endpoint) {
+        for upstream in self.routes.upstreams(endpoint) {
             match upstream.place {
                 Place::Tunnel { .. } => here += u64::from(upstream.weight),
                 Place::Node(boot) => {

@@ -37,7 +37,7 @@ impl Node {
                 self.broadcast(&ToWorker::AskAllToMove);
                 break;
             };
-            for upstream in self.routes.of(&endpoint) {
+            for upstream in self.routes.upstreams(&endpoint) {
                 if let Place::Tunnel { worker, conn } = upstream.place {
                     self.actions.push_back(ToWorker::AskToMove(conn).send(worker));
                 }

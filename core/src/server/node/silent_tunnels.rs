@@ -12,7 +12,7 @@ impl Node {
     /// The agent may have changed networks, which leaves its old sockets open. Suspect tunnels are
     /// pinged, and avoided until they respond.
     pub(super) fn suspect_others(&mut self, endpoint: &RouteKey, new: Place) -> bool {
-        let others = self.routes.of(endpoint).iter().map(|upstream| upstream.place);
+        let others = self.routes.upstreams(endpoint).iter().map(|upstream| upstream.place);
         let others: Vec<Place> = others
             .filter(|place| !place.is_remote() && *place != new)
             .take(SUSPECTED_MAX)

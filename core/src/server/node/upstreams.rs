@@ -27,7 +27,7 @@ impl Node {
             }
         }
         self.route(change);
-        let upstreams = balance::local(self.routes.of(key));
+        let upstreams = balance::local(self.routes.upstreams(key));
         self.advertise(DirectoryEntry::Route(key.clone(), upstreams));
         if !self.routes.availability(key).is_complete() {
             self.advertise_availability(key);
@@ -38,7 +38,7 @@ impl Node {
     pub(super) fn change_elsewhere(&mut self, change: &RouteChange) {
         let RouteChange { ref key, place, weight } = *change;
         self.suspect_substitutes(key);
-        let mut known = self.routes.of(key).iter();
+        let mut known = self.routes.upstreams(key).iter();
         if weight.is_some_and(|new| !known.any(|old| old.place == place && old.weight >= new)) {
             self.suspect_others(key, place);
         }

@@ -68,7 +68,7 @@ impl ClusterQuery for Detail {
         cx.require(&self.key)?;
         let mut choices =
             [&self.key].into_iter().chain(&self.fallback).zip([&all.0, &all.1, &all.2]);
-        let online = choices.clone().find(|(key, _)| !node.routes().of(key).is_empty());
+        let online = choices.clone().find(|(key, _)| !node.routes().upstreams(key).is_empty());
         let found = online.or_else(|| choices.find(|(_, part)| !part.series.is_empty()));
         let Some((key, part)) = found else {
             let (name, minutes) =

@@ -31,7 +31,7 @@ impl<'a> Writer<'a> {
     pub(super) fn row(&self, endpoint: &RouteKey) -> Row {
         let (routes, none) = (self.node.routes(), Activity::default());
         let activity = self.part.endpoints.get(endpoint.encode().as_str()).unwrap_or(&none);
-        let (upstreams, available) = count_upstreams(routes, endpoint, routes.of(endpoint));
+        let (upstreams, available) = count_upstreams(routes, endpoint, routes.upstreams(endpoint));
         let (listed, _) = self.node.row(endpoint);
         let is_partly_open = self.part.partly_open.contains(endpoint.encode().as_str());
         let state = activity.state(upstreams, available);

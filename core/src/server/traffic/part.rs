@@ -65,7 +65,7 @@ impl Part {
         let all = part.candidates(node, cx, (window, ""), Rank::State).into_iter();
         // Requests for endpoints that have shut down must not displace those for online endpoints.
         let (offline, online): (Vec<_>, Vec<_>) =
-            all.partition(|(_, key)| node.routes().of(key).is_empty());
+            all.partition(|(_, key)| node.routes().upstreams(key).is_empty());
         for mut candidates in [online, offline] {
             part.include_top((node, cx, window), &mut candidates, capacity(node) / 2, false);
         }
@@ -157,7 +157,8 @@ impl Ranking {
     pub(super) fn new(part: &Part, routes: &Routes) -> Self {
         let values = |(endpoint, activity): (&String, &Activity)| {
             let endpoint: RouteKey = endpoint.parse().ok()?;
-            let (upstreams, available) = count_upstreams(routes, &endpoint, routes.of(&endpoint));
+            let (upstreams, available) =
+                count_upstreams(routes, &endpoint, routes.upstreams(&endpoint));
             let counts = activity.counts.counts();
             let values = Values {
                 state: activity.state(upstreams, available),

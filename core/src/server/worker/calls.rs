@@ -72,7 +72,7 @@ impl Worker {
             self.send_ping(&pending, *place);
         }
         let tried = pending.tried;
-        let upstreams = self.routes.of(&pending.endpoint);
+        let upstreams = self.routes.upstreams(&pending.endpoint);
         let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
         // With connection-bound authentication, keep the client on the same agent while that agent
         // is available.
@@ -135,7 +135,7 @@ impl Worker {
     fn begin_resuming(&mut self, pending: PendingCall, tried: &[Tried], forwarded: bool) {
         let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
         let tried: SortedSet<_> = tried.iter().map(|tried| tried.place).collect();
-        let places = self.routes.of(&endpoint).iter().map(|upstream| upstream.place);
+        let places = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
         let (healthy, others): (Vec<_>, Vec<_>) = places
             .filter(|place| !(tried.contains(place) || forwarded && place.is_remote()))
             .partition(|place| self.links.is_healthy(now, *place, &self.loads));
@@ -153,8 +153,9 @@ impl Worker {
     /// Tells a caller on this worker that its call has no upstream.
     fn refuse_unrouted(&mut self, pending: &PendingCall, forwarded: bool) {
         let PendingCall { call, endpoint, tried, .. } = pending;
-        let is_served =
-            |key: &RouteKey| key.protocol != Protocol::Udp && !self.routes.of(key).is_empty();
+        let is_served = |key: &RouteKey| {
+            key.protocol != Protocol::Udp && !self.routes.upstreams(key).is_empty()
+        };
         // The target of a CONNECT request can also be the host name of an HTTP endpoint.
         let host = Some(endpoint.id.as_str()).filter(|_| endpoint.protocol == Protocol::Tcp);
         let by_host = || host?.split_once('.')?.0.parse().ok().map(RouteKey::http);

@@ -69,7 +69,8 @@ impl Worker {
 
     /// Starts a check for a connection, and delivers the decision if it is already known.
     fn check(&mut self, conn: ConnId, check: Check) {
-        let is_routed = |id: &_| !self.routes.of(&RouteKey::http(Clone::clone(id))).is_empty();
+        let is_routed =
+            |id: &_| !self.routes.upstreams(&RouteKey::http(Clone::clone(id))).is_empty();
         match check {
             Check::RateLimit(serial, address) => self.charge_address(conn, serial, address),
             Check::Online(serial, endpoint) => {

@@ -99,7 +99,7 @@ impl Health {
             return ranking;
         }
         self.end_lasting(now);
-        let mut upstreams = routes.of(endpoint).to_vec();
+        let mut upstreams = routes.upstreams(endpoint).to_vec();
         upstreams.retain(|one| !(forwarded && one.place.is_remote()));
         let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !forwarded);
         let mut shortcuts = shortcuts.map(|&(place, _)| Upstream { place, weight: 1 }).collect();

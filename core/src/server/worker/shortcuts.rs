@@ -105,7 +105,7 @@ impl Worker {
             let mut its = shortcuts.iter().filter(|(_, holder)| Place::Node(*holder) == node);
             its.clone().any(fails) && (!may_substitute || its.all(fails))
         };
-        let places = self.routes.of(&call.endpoint).iter().map(|upstream| upstream.place);
+        let places = self.routes.upstreams(&call.endpoint).iter().map(|upstream| upstream.place);
         places.filter(|place| is_doubted(*place) || !self.is_healthy(*place)).collect()
     }
 
@@ -115,7 +115,7 @@ impl Worker {
 
     /// Returns the number of tunnels that this node holds for `endpoint`.
     pub(super) fn tunnels_of(&self, endpoint: &RouteKey) -> usize {
-        self.routes.of(endpoint).iter().filter(|one| !one.place.is_remote()).count()
+        self.routes.upstreams(endpoint).iter().filter(|one| !one.place.is_remote()).count()
     }
 
     /// Offers the agent of `tunnel` a shortcut to the entry node `first`, or withdraws the offer.
@@ -168,7 +168,7 @@ impl Worker {
     /// frames into a splice, so it sends the request on the endpoint's regular tunnels.
     pub(super) fn expire_splice(&mut self, conn: ConnId) {
         let Some((first, endpoint)) = self.shortcuts.splices.get(&conn).cloned() else { return };
-        for upstream in Arc::clone(&self.routes).of(&endpoint) {
+        for upstream in Arc::clone(&self.routes).upstreams(&endpoint) {
             self.offer_shortcut(upstream.place, first, false);
         }
     }
@@ -192,7 +192,8 @@ impl Worker {
     /// now, or `false` to wait for a route update.
     pub(super) fn reroute_lost(&self, holder: Boot, call: &mut PendingCall, waited: bool) -> bool {
         let place = Place::Node(holder);
-        let mut others = self.routes.of(&call.endpoint).iter().filter(|one| one.place != place);
+        let mut others =
+            self.routes.upstreams(&call.endpoint).iter().filter(|one| one.place != place);
         let better = others.clone().any(|one| self.is_healthy(one.place));
         if waited {
             let last = Tried { place, failure: Failure::Unreached };

@@ -57,7 +57,7 @@ impl Node {
     /// routing table.
     fn check(&self) {
         let all = |count: fn(&[Upstream]) -> u64| -> u64 {
-            (0..20).map(|at| count(self.routes.of(&endpoint(at)))).sum()
+            (0..20).map(|at| count(self.routes.upstreams(&endpoint(at)))).sum()
         };
         assert_eq!(self.balance.own, all(|upstreams| rounded(local(upstreams))));
         assert_eq!(self.balance.others.values().sum::<u64>(), all(remote));
@@ -208,7 +208,7 @@ fn rebalancing_converges_with_no_node_far_above_its_share() {
 /// Simulates gossip: delivers each node's upstream counts to all other nodes.
 fn gossip_counts(nodes: &mut [Node], now: Instant) {
     for (from, number) in (0..nodes.len()).flat_map(|from| (0..20).map(move |at| (from, at))) {
-        let own = local(nodes[from].routes.of(&endpoint(number)));
+        let own = local(nodes[from].routes.upstreams(&endpoint(number)));
         let change = elsewhere(wide(from) + 1, number, weight_of(own).into());
         for (_, node) in nodes.iter_mut().enumerate().filter(|(to, _)| *to != from) {
             node.change(now, &change);

@@ -46,7 +46,7 @@ impl AgentConnection {
                 let refusal = Word::Response { head: private_refusal(), end: true };
                 return self.actions.push_back(Action::Answer(call, refusal));
             }
-            let others = || routes.of(&registration.key).len() > 1;
+            let others = || routes.upstreams(&registration.key).len() > 1;
             let until = match (&word, registration.suspected) {
                 // This tunnel may be dead, but the node that forwarded the call could not take that
                 // into account. Queue the call until the agent responds or the ping times out.
