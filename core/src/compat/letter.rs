@@ -1,9 +1,9 @@
 //! The released message type of a node, and its conversion to and from [`Message`].
 
+use super::quotas::{Ruling, Usage};
 use crate::access::auth::principal::Principal;
 use crate::access::auth::{Grant, Revocation, Token};
 use crate::access::endpoints::EndpointRules;
-use crate::access::quotas::{Ruling, Usage};
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -234,6 +234,12 @@ macro_rules! conversions {
                         let found = found.map(|it| Principal::from_grant(port, (*it).clone()).into());
                         Message::Worker(ToWorker::Verified { port, token, found })
                     }
+                    (Address::Node, Self::Usage(usage)) => {
+                        Message::Node(ToNode::Quota(usage.into_request()))
+                    }
+                    (Address::Worker(_), Self::Ruling(ruling)) => {
+                        Message::Worker(ToWorker::Quota(ruling.into_decision()))
+                    }
                     // The rules are all that a released worker has of the snapshot.
                     (Address::Worker(_), Self::Endpoints(rules)) => {
                         let (rules, file_rules) = (rules.rules(), rules.rules());
@@ -252,6 +258,12 @@ macro_rules! conversions {
                     $($(Message::$machine($kind::$new $(($($arg),*))? $({ $($field),* })?) => {
                         Self::$old $(($($arg.into()),*))? $({ $($field),* })?
                     })*)*
+                    Message::Node(ToNode::Quota(request)) => {
+                        Self::Usage(Usage::from_request(request))
+                    }
+                    Message::Worker(ToWorker::Quota(decision)) => {
+                        Self::Ruling(Ruling::from_decision(decision)?)
+                    }
                     Message::Verifier(ToVerifier::Verify { worker, port, token, again, .. }) => {
                         Self::Verify { worker, port, token, again }
                     }
@@ -276,7 +288,6 @@ conversions! {
         [Busy = Busy (a)]
         [Asked = SyncRequest { worker, conn, bytes }]
         [Revoked = Revoked (a)]
-        [Usage = Usage (a)]
         [Drain = Drain]
         [Draining = Draining (a)]
         [Quiet = Idle (a)]
@@ -299,7 +310,6 @@ conversions! {
         [VerifyAgain = VerifyAgain]
         [Revoked = Revoked (a)]
         [Disconnect = Disconnect (a)]
-        [Ruling = Ruling (a)]
         [CertificateEnds = CertificateExpiry (a, b)]
         [UnusableFiles = UnusableFiles (a)]
         [Ready = Ready (a)]

@@ -7,6 +7,7 @@ pub(crate) mod aliases;
 pub(crate) mod letter;
 pub mod prefetch;
 mod principal;
+pub(crate) mod quotas;
 mod revocations;
 pub(crate) mod routing;
 pub(crate) mod rules;

@@ -4,7 +4,7 @@ use super::letter::Letter;
 use super::revocations::WholeList;
 use super::status::{self, Collector};
 use super::translate::wrap_host;
-use crate::access::quotas::{RateReceipt, Usage};
+use crate::access::quotas::{QuotaRequest, RateReceipt};
 use crate::basics::id::WorkerId;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
@@ -82,7 +82,7 @@ pub(super) fn poll_worker(worker: &mut worker::Worker) -> Option<Action<Message>
         return Some(action);
     };
     worker.handle_receipts(&usage.iter().map(RateReceipt::local).collect::<Vec<_>>());
-    Some(ToNode::Usage(Usage::Spent(usage)).send())
+    Some(ToNode::Quota(QuotaRequest::CountRates(usage)).send())
 }
 
 /// The control plane of a node.

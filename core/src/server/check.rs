@@ -8,7 +8,7 @@ use super::admin::Request;
 use super::status::Page;
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
-use crate::access::quotas::{Claim, Owner, Quota};
+use crate::access::quotas::{Claim, Limit, Owner};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -56,14 +56,12 @@ pub(super) enum LoginStep {
 /// The result of a [`Check`].
 #[derive(Debug)]
 pub(super) enum Decision {
-    /// Whether the request with this serial number, or a new tunnel, is within all quotas.
-    Quota(u64, Result<(), Quota>),
+    /// Whether the request with this serial number, or a new tunnel, is within all limits.
+    Quota(u64, Result<(), Limit>),
     /// What this token allows on this port. It applies to all requests that present the token.
     Token((Port, Token), Result<Access, Reason>),
     /// Whether the password of the request with this serial number is correct.
     Password(u64, Result<(), Reason>),
-    /// The request with this serial number exceeds its tenant's rate limit.
-    TenantRateExceeded(u64),
     /// The response of the tenants' API to the request with this serial number.
     Reply(u64, Box<Reply>),
     /// Until when the session of the request with this serial number is valid, if at all.
@@ -82,8 +80,7 @@ impl Decision {
             | Self::Password(serial, _)
             | Self::Reply(serial, _)
             | Self::Session(serial, _)
-            | Self::Login(serial, _)
-            | Self::TenantRateExceeded(serial) => Some(*serial),
+            | Self::Login(serial, _) => Some(*serial),
             Self::Token(..) | Self::ReviewSessions => None,
         }
     }

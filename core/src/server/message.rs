@@ -11,7 +11,7 @@ use crate::access::auth::{Revocation, RevokedName, Token};
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
 use crate::access::login::Identity;
-use crate::access::quotas::{Claim, RateReceipt, Ruling, Usage};
+use crate::access::quotas::{QuotaDecision, QuotaRequest, RateKey, RateReceipt};
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -183,10 +183,10 @@ pub enum ToNode {
     /// The traffic that a worker has counted since its previous report.
     Traffic(crate::proxy::traffic::Batch),
     /// A quota usage report or request.
-    Usage(Usage),
+    Quota(QuotaRequest),
     /// A worker's new usage of each rate limit, as the time that the token bucket needs to refill
     /// it. The control plane responds with [`ToWorker::RateReceipts`].
-    RateUsage(WorkerId, Vec<(Claim, Duration)>),
+    RateUsage(WorkerId, Vec<(RateKey, Duration)>),
     /// A request to the admin API. The control plane responds with [`ToWorker::AdminResponse`].
     AdminRequest(Arc<Request>),
     /// The response to the [`ToWorker::Gather`] with this ID.
@@ -325,7 +325,7 @@ pub enum ToWorker {
     /// From the driver: the result of opening or closing a public port.
     PortChanged(Box<PortChange>, Result<(), String>),
     /// A quota decision or rate limit update.
-    Ruling(Ruling),
+    Quota(QuotaDecision),
     /// The response to a [`ToNode::RateUsage`].
     RateReceipts(Vec<RateReceipt>),
     /// The bandwidth of tenants that another worker has used.

@@ -1,6 +1,6 @@
 //! Accounting for quotas on concurrent resources: connections, tunnels and endpoints.
 
-use super::{Claim, Exceeded, Owner, Quota, Quotas};
+use super::{Claim, LimitExceeded, Owner, Quota, Quotas};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
@@ -27,12 +27,12 @@ impl Holdings {
         who: (WorkerId, ConnId),
         claims: Vec<Claim>,
         quotas: &Quotas,
-    ) -> Result<(), Exceeded> {
+    ) -> Result<(), LimitExceeded> {
         let most = |quota| quotas.get(quota).unwrap_or(u32::MAX);
         let excess = |claim: &Claim| (self.count(claim) + 1).saturating_sub(most(claim.quota));
         let exceeded = claims.iter().find_map(|claim| {
             let excess = excess(&self.increased_counter(claim)?);
-            (excess > 0).then(|| Exceeded { claim: claim.clone(), excess })
+            (excess > 0).then(|| LimitExceeded::Node { claim: claim.clone(), excess })
         });
         let stays = |claim: &Claim| {
             matches!(claim.quota, Quota::ClientConnections | Quota::AgentConnections)
@@ -127,6 +127,7 @@ fn per_token_claim(claim: &Claim) -> Option<Claim> {
 mod tests {
     use super::*;
     use crate::access::auth::RevokedName;
+    use crate::access::quotas::Limit;
     use crate::basics::id::{ConnIds, Side};
 
     #[test]
@@ -138,18 +139,18 @@ mod tests {
             let who = (WorkerId(0), ids.issue());
             let claims = quotas.tunnel(&endpoint.parse().unwrap(), Some(&RevokedName::new(token)));
             let exceeded = all.claim(who, claims, &quotas).err();
-            (who, exceeded.map(|exceeded| exceeded.claim.quota))
+            (who, exceeded.map(|exceeded| exceeded.limit()))
         };
         let first = open(&mut all, "a", "x");
         let second = open(&mut all, "a", "x");
         assert_eq!([first.1, second.1, open(&mut all, "a", "y").1], [None; 3]);
-        assert_eq!(open(&mut all, "a", "z").1, Some(Quota::TokenEndpoints));
+        assert_eq!(open(&mut all, "a", "z").1, Some(Limit::Node(Quota::TokenEndpoints)));
         assert_eq!(open(&mut all, "b", "z").1, None);
         assert_eq!(open(&mut all, "a", "y").1, None);
-        assert_eq!(open(&mut all, "a", "y").1, Some(Quota::TokenTunnels));
+        assert_eq!(open(&mut all, "a", "y").1, Some(Limit::Node(Quota::TokenTunnels)));
         all.release(first.0);
         all.release(first.0);
-        assert_eq!(open(&mut all, "a", "z").1, Some(Quota::TokenEndpoints));
+        assert_eq!(open(&mut all, "a", "z").1, Some(Limit::Node(Quota::TokenEndpoints)));
         all.release(second.0);
         assert_eq!(open(&mut all, "a", "z").1, None);
         let held: Vec<_> = all.held.keys().copied().collect();

@@ -6,13 +6,17 @@
 //! part of its limit. A request waits only if its worker is too far ahead of that synchronization.
 
 mod holdings;
+mod limit;
+mod message;
 pub(crate) mod rates;
 
+pub use crate::compat::quotas::{Exceeded, Ruling, Usage};
 pub(crate) use holdings::Holdings;
+pub(crate) use limit::{Limit, LimitExceeded, RateKey, TenantLimit};
+pub(crate) use message::{QuotaDecision, QuotaRequest};
 pub(crate) use rates::{RateLimit, RateReceipt, Rates, Verdict};
 
 use crate::access::auth::RevokedName;
-use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
@@ -147,10 +151,7 @@ impl Owner {
     /// Returns the key under which quotas count an IP address. All IPv6 addresses in one /64
     /// network share a key.
     pub(crate) fn at(address: IpAddr) -> Self {
-        Self::Address(match address.to_canonical() {
-            IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
-            address @ IpAddr::V4(_) => address,
-        })
+        Self::Address(client_network(address))
     }
 
     /// Formats the address, token subject or endpoint for logs.
@@ -173,52 +174,10 @@ pub struct Claim {
     pub owner: Owner,
 }
 
-impl Claim {
-    /// Returns the field of the tenant's limit that this claim stands for, if any. The released
-    /// enums cannot name a tenant, so such a claim pairs a token's quota with an endpoint, or an
-    /// endpoint's quota with a token.
-    pub(crate) const fn tenant_limit(&self) -> Option<&'static str> {
-        match (self.quota, &self.owner) {
-            (Quota::TokenTunnels, Owner::Endpoint(_)) => Some("limits.tunnels"),
-            (Quota::TokenEndpoints, Owner::Endpoint(_)) => Some("limits.endpoints"),
-            (Quota::EndpointRequests, Owner::Token(_)) => Some(TENANT_RATE),
-            _ => None,
-        }
+/// Returns an IPv4 address itself, or the /64 network of an IPv6 address.
+fn client_network(address: IpAddr) -> IpAddr {
+    match address.to_canonical() {
+        IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
+        address @ IpAddr::V4(_) => address,
     }
-}
-
-/// The name of a tenant's rate limit in errors and logs.
-pub(crate) const TENANT_RATE: &str = "limits.requests";
-
-/// A quota message from a worker to the control plane.
-#[derive(Clone, Debug)]
-pub enum Usage {
-    /// The requests that the worker has counted against each rate limit since its last report. Each
-    /// amount is expressed as the time that the token bucket needs to refill it.
-    Spent(Vec<(Claim, Duration)>),
-    /// A connection asks to reserve these quota units. The endpoint is set if the connection is a
-    /// tunnel. The control plane replies with [`Ruling::Claimed`].
-    Claimed(WorkerId, ConnId, Option<EndpointId>, Vec<Claim>),
-    /// A connection has closed, which releases all quota units that it held.
-    Released(WorkerId, ConnId),
-}
-
-/// A quota decision that the control plane sends to workers.
-#[derive(Clone, Debug)]
-#[doc(alias = "QuotaDecision")]
-pub enum Ruling {
-    /// Rate limits that the workers have exceeded together. Each duration is the time until the
-    /// token bucket is full again.
-    Spent(Arc<Vec<(Claim, Duration)>>),
-    /// The reply to [`Usage::Claimed`]: the claims are granted, or a quota is exceeded.
-    Claimed(ConnId, Result<(), Exceeded>),
-}
-
-/// The error for a claim that exceeds its quota.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Exceeded {
-    /// The requested quota unit that was refused.
-    pub claim: Claim,
-    /// By how many units the usage would exceed the quota if the claim were granted.
-    pub excess: u32,
 }

@@ -12,7 +12,7 @@
 //! together admit at most half a bucket, plus one request each. This bounds the excess regardless
 //! of message latency.
 
-use super::Claim;
+use super::RateKey;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -21,10 +21,10 @@ use crate::basics::time::Instant;
 /// endpoint.
 #[derive(Default, Debug)]
 pub(crate) struct Rates {
-    buckets: SortedMap<Claim, Bucket>,
+    buckets: SortedMap<RateKey, Bucket>,
     /// Token bucket updates that are waiting to be sent: from a worker to the control plane, or
     /// from the control plane to the workers.
-    updates: Vec<(Claim, Duration)>,
+    updates: Vec<(RateKey, Duration)>,
     /// When the token buckets were last scanned to remove those that had refilled completely.
     swept: Option<Instant>,
 }
@@ -55,7 +55,7 @@ impl Bucket {
 /// A rate limit that applies to a request.
 #[derive(Debug)]
 pub(crate) struct RateLimit {
-    pub(crate) claim: Claim,
+    pub(crate) key: RateKey,
     /// The limit, in requests per second.
     pub(crate) most: u32,
     /// The number of workers that share the limit.
@@ -81,7 +81,7 @@ pub(crate) enum Verdict {
 /// The control plane's confirmation that it has counted a worker's usage of a rate limit.
 #[derive(Clone, Debug)]
 pub struct RateReceipt {
-    pub(crate) claim: Claim,
+    pub(crate) key: RateKey,
     /// The usage that the worker reported.
     spent: Duration,
     /// The time until the node's token bucket has refilled completely.
@@ -90,16 +90,17 @@ pub struct RateReceipt {
 
 impl RateReceipt {
     /// Confirms usage without any information about the other workers.
-    pub fn local((claim, spent): &(Claim, Duration)) -> Self {
-        Self { claim: claim.clone(), spent: *spent, filled: Duration::ZERO }
+    pub fn local((key, spent): &(RateKey, Duration)) -> Self {
+        Self { key: key.clone(), spent: *spent, filled: Duration::ZERO }
     }
 }
 
 impl Rates {
     /// Takes one request from a worker's bucket, if the request is allowed.
     pub(crate) fn take(&mut self, now: Instant, limit: &RateLimit) -> Verdict {
-        let (part, workers) = (limit.part(), u32::from(limit.workers));
-        let bucket = self.bucket(now, &limit.claim);
+        let part = limit.part();
+        let workers = u32::from(limit.workers);
+        let bucket = self.bucket(now, &limit.key);
         let verdict = bucket.verdict(now, limit);
         if verdict != Verdict::Allowed {
             return verdict;
@@ -112,34 +113,36 @@ impl Rates {
         if bucket.unreported * workers * 4 >= SECOND {
             let unreported = core::mem::take(&mut bucket.unreported);
             bucket.unconfirmed += unreported;
-            self.updates.push((limit.claim.clone(), unreported));
+            self.updates.push((limit.key.clone(), unreported));
         }
         Verdict::Allowed
     }
 
     /// Returns whether [`Self::take`] would defer a request.
     pub(crate) fn defers(&self, now: Instant, limit: &RateLimit) -> bool {
-        self.buckets.get(&limit.claim).is_some_and(|it| it.verdict(now, limit) == Verdict::Deferred)
+        self.buckets
+            .get(&limit.key)
+            .is_some_and(|bucket| bucket.verdict(now, limit) == Verdict::Deferred)
     }
 
     /// Adds a worker's reported usage to the control plane's token bucket, and queues an update for
     /// the workers if the total exceeds the rate limit. To limit messages, an update is queued only
     /// after the usage has grown by an eighth of the bucket's capacity.
-    pub(crate) fn add(&mut self, now: Instant, claim: Claim, spent: Duration) -> RateReceipt {
-        let bucket = self.bucket(now, &claim);
+    pub(crate) fn add(&mut self, now: Instant, key: RateKey, spent: Duration) -> RateReceipt {
+        let bucket = self.bucket(now, &key);
         bucket.full = bucket.full.max(now) + spent;
         bucket.unreported += spent;
         let filled = bucket.full - now;
         if filled > SECOND && bucket.unreported * 8 >= SECOND {
             bucket.unreported = Duration::ZERO;
-            self.updates.push((claim.clone(), filled));
+            self.updates.push((key.clone(), filled));
         }
-        RateReceipt { claim, spent, filled }
+        RateReceipt { key, spent, filled }
     }
 
     /// Applies a receipt to a worker's token bucket.
     pub(crate) fn confirm(&mut self, now: Instant, receipt: &RateReceipt) {
-        let bucket = self.bucket(now, &receipt.claim);
+        let bucket = self.bucket(now, &receipt.key);
         bucket.full = bucket.full.max(now + receipt.filled);
         // The bucket may have been evicted since the report.
         bucket.unconfirmed = bucket.unconfirmed.saturating_sub(receipt.spent);
@@ -147,37 +150,37 @@ impl Rates {
 
     /// Applies the node-wide usage from the control plane to a worker's token bucket. `filled` is
     /// the minimum time from now until the bucket has refilled completely.
-    pub(crate) fn apply_update(&mut self, now: Instant, claim: &Claim, filled: Duration) {
-        let bucket = self.bucket(now, claim);
+    pub(crate) fn apply_update(&mut self, now: Instant, key: &RateKey, filled: Duration) {
+        let bucket = self.bucket(now, key);
         bucket.full = bucket.full.max(now + filled);
     }
 
     /// Removes and returns the token bucket updates that are waiting to be sent, if there are any.
-    pub(crate) fn take_updates(&mut self) -> Option<Vec<(Claim, Duration)>> {
+    pub(crate) fn take_updates(&mut self) -> Option<Vec<(RateKey, Duration)>> {
         (!self.updates.is_empty()).then(|| core::mem::take(&mut self.updates))
     }
 
-    fn bucket(&mut self, now: Instant, claim: &Claim) -> &mut Bucket {
-        if self.buckets.len() >= BUCKETS_MAX && !self.buckets.contains_key(claim) {
-            self.evict(now, claim);
+    fn bucket(&mut self, now: Instant, key: &RateKey) -> &mut Bucket {
+        if self.buckets.len() >= BUCKETS_MAX && !self.buckets.contains_key(key) {
+            self.evict(now, key);
         }
-        self.buckets.entry(claim.clone()).or_default()
+        self.buckets.entry(key.clone()).or_default()
     }
 
     /// Evicts token buckets to make space for a new one.
     ///
     /// Completely refilled buckets are removed first, because they limit no request.
     /// Finding them is slow, so that scan runs at most eight times per second. If there is still no
-    /// space, an arbitrary bucket is evicted (the next after `claim` in key order), which is
+    /// space, an arbitrary bucket is evicted (the next after `key` in key order), which is
     /// unlikely to belong to a heavy user.
-    fn evict(&mut self, now: Instant, claim: &Claim) {
+    fn evict(&mut self, now: Instant, key: &RateKey) {
         if self.swept.is_none_or(|last| last + SECOND / 8 <= now) {
             self.swept = Some(now);
             self.buckets.retain(|_, bucket| bucket.full > now);
         }
         if self.buckets.len() >= BUCKETS_MAX {
-            let next = self.buckets.range(claim..).chain(&self.buckets).next();
-            if let Some(next) = next.map(|(claim, _)| claim.clone()) {
+            let next = self.buckets.range(key..).chain(&self.buckets).next();
+            if let Some(next) = next.map(|(key, _)| key.clone()) {
                 self.buckets.remove(&next);
             }
         }
@@ -190,18 +193,12 @@ const BUCKETS_MAX: usize = 16_384;
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Owner, Quota};
     use super::*;
     use crate::basics::seed::Seed;
     use core::net::Ipv4Addr;
 
-    fn claim(address: u32) -> Claim {
-        let owner = Owner::Address(Ipv4Addr::from_bits(address).into());
-        Claim { quota: Quota::AddressRequests, owner }
-    }
-
     fn limit(address: u32, most: u32, workers: u16) -> RateLimit {
-        RateLimit { claim: claim(address), most, workers }
+        RateLimit { key: RateKey::Address(Ipv4Addr::from_bits(address).into()), most, workers }
     }
 
     #[test]
@@ -250,13 +247,13 @@ mod tests {
 
     fn synchronize(now: Instant, node: &mut Rates, workers: &mut [Rates]) {
         for worker in &mut *workers {
-            for (claim, spent) in worker.take_updates().into_iter().flatten() {
-                worker.confirm(now, &node.add(now, claim, spent));
+            for (key, spent) in worker.take_updates().into_iter().flatten() {
+                worker.confirm(now, &node.add(now, key, spent));
             }
         }
-        for (claim, filled) in node.take_updates().into_iter().flatten() {
+        for (key, filled) in node.take_updates().into_iter().flatten() {
             for worker in &mut *workers {
-                worker.apply_update(now, &claim, filled);
+                worker.apply_update(now, &key, filled);
             }
         }
     }

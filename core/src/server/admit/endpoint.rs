@@ -4,7 +4,7 @@
 use super::Admission;
 use crate::access::endpoints::rule::strip_overrides;
 use crate::access::endpoints::{Refused, Rule};
-use crate::access::quotas::Quota;
+use crate::access::quotas::{Limit, Quota};
 use crate::basics::reason::Reason;
 use crate::cluster::challenges::Verdict;
 use crate::protocols::head::{Fields, RequestHead};
@@ -18,7 +18,7 @@ pub(in crate::server) enum Refusal {
     /// The response has the reason's usual message.
     Plain(Reason),
     Explained(Reason, &'static str),
-    Quota(Quota),
+    Quota(Limit),
     /// The endpoint's rule does not admit the request, and the log names the rule.
     ByRule(Refused),
 }
@@ -54,7 +54,9 @@ impl Admission {
     pub(in crate::server) const fn check_capacity(&self) -> Result<(), Refusal> {
         match self.full {
             None => Ok(()),
-            Some(Reason::QuotaExceeded) => Err(Refusal::Quota(Quota::ClientConnections)),
+            Some(Reason::QuotaExceeded) => {
+                Err(Refusal::Quota(Limit::Node(Quota::ClientConnections)))
+            }
             Some(reason) => Err(Refusal::Plain(reason)),
         }
     }

@@ -331,7 +331,7 @@ impl Node {
             ToNode::Stored(success) => self.send_to_records(records::Input::Stored(success)),
             ToNode::History(input) => self.send_to_history(*input),
             ToNode::Traffic(batch) => self.count_traffic(now, batch),
-            ToNode::Usage(usage) => self.handle_usage(now, usage),
+            ToNode::Quota(request) => self.handle_quota_request(now, request),
             ToNode::RateUsage(worker, usage) => {
                 let receipts = self.count_rate_usage(now, usage);
                 self.send_to_worker(worker, ToWorker::RateReceipts(receipts));

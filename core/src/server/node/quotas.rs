@@ -3,7 +3,10 @@
 
 use super::Node;
 use super::tenant_quotas::TenantQuotas;
-use crate::access::quotas::{Claim, Exceeded, Holdings, Quota, RateReceipt, Rates, Ruling, Usage};
+use crate::access::quotas::{
+    Claim, Holdings, Limit, LimitExceeded, Quota, QuotaDecision, QuotaRequest, RateKey,
+    RateReceipt, Rates,
+};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
@@ -48,14 +51,14 @@ impl Quotas {
     /// Grants or refuses a connection's request to reserve quota. A tunnel has a routing `key`.
     fn claim(
         &mut self,
-        (who, key): (Holder, Option<&RouteKey>),
+        who: Holder,
+        key: Option<&RouteKey>,
         claims: Vec<Claim>,
         routes: &Routes,
         registry: &Registry,
-    ) -> Result<(), Exceeded> {
-        let Some((key, limits)) =
-            key.zip(key.and_then(|it| registry.tunnel_limits(it.id.tenant_name())))
-        else {
+    ) -> Result<(), LimitExceeded> {
+        let limits = key.and_then(|key| registry.tunnel_limits(key.id.tenant_name()));
+        let Some((key, limits)) = key.zip(limits) else {
             return self.holdings.claim(who, claims, &self.settings.quotas);
         };
         let tenants = self.tenants.get_or_insert_with(|| TenantQuotas::new(routes));
@@ -96,7 +99,7 @@ impl Quotas {
         registry: &Registry,
         suspected: &SortedSet<Place>,
     ) -> Vec<Action<Message>> {
-        let mut rulings = Vec::new();
+        let mut decisions = Vec::new();
         for pending in core::mem::take(&mut self.pending) {
             let places = routes.upstreams(&pending.endpoint).iter().map(|upstream| upstream.place);
             let silent = places.filter(|place| suspected.contains(place));
@@ -115,10 +118,10 @@ impl Quotas {
             }
             silent.for_each(|who| self.holdings.stop_counting(who));
             let PendingClaim { who, claims, endpoint, .. } = pending;
-            let ruling = self.claim((who, Some(&endpoint)), claims, routes, registry);
-            rulings.push(ToWorker::Ruling(Ruling::Claimed(who.1, ruling)).send(who.0));
+            let result = self.claim(who, Some(&endpoint), claims, routes, registry);
+            decisions.push(ToWorker::Quota(QuotaDecision::Reservation(who.1, result)).send(who.0));
         }
-        rulings
+        decisions
     }
 
     fn can_defer(&self) -> bool {
@@ -141,39 +144,40 @@ impl Node {
     pub(super) fn count_rate_usage(
         &mut self,
         now: Instant,
-        usage: Vec<(Claim, Duration)>,
+        usage: Vec<(RateKey, Duration)>,
     ) -> Vec<RateReceipt> {
         let rates = &mut self.quotas.rates;
-        let receipts =
-            usage.into_iter().map(|(claim, spent)| rates.add(now, claim, spent)).collect();
+        let receipts = usage.into_iter().map(|(key, spent)| rates.add(now, key, spent)).collect();
         if let Some(exceeded) = rates.take_updates() {
-            self.broadcast(&ToWorker::Ruling(Ruling::Spent(Arc::new(exceeded))));
+            self.broadcast(&ToWorker::Quota(QuotaDecision::RatesExceeded(exceeded.into())));
         }
         receipts
     }
 
     /// Handles a worker's report of rate limit usage, or its request to reserve or release quota.
-    pub(super) fn handle_usage(&mut self, now: Instant, usage: Usage) {
-        match usage {
-            Usage::Spent(all) => drop(self.count_rate_usage(now, all)),
-            Usage::Claimed(worker, conn, endpoint, claims) => {
-                let endpoint = endpoint.map(RouteKey::decode);
-                let (who, registry) =
-                    (((worker, conn), endpoint.as_ref()), &self.snapshot.registry);
-                let ruling = self.quotas.claim(who, claims.clone(), &self.routes, registry);
+    pub(super) fn handle_quota_request(&mut self, now: Instant, request: QuotaRequest) {
+        match request {
+            QuotaRequest::CountRates(usage) => drop(self.count_rate_usage(now, usage)),
+            QuotaRequest::Reserve { worker, conn, route, claims } => {
+                let who = (worker, conn);
+                let registry = &self.snapshot.registry;
+                let result =
+                    self.quotas.claim(who, route.as_ref(), claims.clone(), &self.routes, registry);
                 // An agent that lost its network reconnects before its old tunnels time out. So
                 // before refusing a tunnel, ping the endpoint's other tunnels. Connections count
                 // until they close, even if they are dead.
-                let may_fit =
-                    ruling.as_ref().is_err_and(|it| it.claim.quota != Quota::AgentConnections);
-                if let Some(endpoint) = endpoint.filter(|_| may_fit && self.quotas.can_defer())
-                    && self.suspect_others(&endpoint, Place::Tunnel { worker, conn })
+                if let Err(exceeded) = &result
+                    && exceeded.limit() != Limit::Node(Quota::AgentConnections)
+                    && let Some(route) = route
+                    && self.quotas.can_defer()
+                    && self.suspect_others(&route, place_of(who))
                 {
-                    return self.quotas.defer(now, endpoint, (worker, conn), claims);
+                    return self.quotas.defer(now, route, who, claims);
                 }
-                self.send_to_worker(worker, ToWorker::Ruling(Ruling::Claimed(conn, ruling)));
+                let decision = QuotaDecision::Reservation(conn, result);
+                self.send_to_worker(worker, ToWorker::Quota(decision));
             }
-            Usage::Released(worker, conn) => {
+            QuotaRequest::Release { worker, conn } => {
                 self.quotas.release((worker, conn));
                 self.settle_claims();
             }
@@ -182,8 +186,9 @@ impl Node {
 
     pub(super) fn settle_claims(&mut self) {
         let registry = &self.snapshot.registry;
-        let rulings = self.quotas.settle(self.clock.now(), &self.routes, registry, &self.suspected);
-        self.actions.extend(rulings);
+        let decisions =
+            self.quotas.settle(self.clock.now(), &self.routes, registry, &self.suspected);
+        self.actions.extend(decisions);
     }
 }
 

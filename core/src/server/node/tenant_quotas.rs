@@ -1,7 +1,7 @@
 //! Counts tenants' endpoints in the cluster, and their tunnels on this node
 //! (`spec/credentials.md`).
 
-use crate::access::quotas::{Claim, Exceeded, Owner, Quota};
+use crate::access::quotas::{LimitExceeded, TenantLimit};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -69,20 +69,19 @@ impl TenantQuotas {
         }
     }
 
-    /// Fails with a [tenant's claim](Claim::tenant_limit) if another tunnel would exceed a limit.
-    pub(super) fn check(&self, key: &RouteKey, limits: TenantLimits) -> Result<(), Exceeded> {
+    /// Fails if another tunnel would exceed one of the tenant's limits.
+    pub(super) fn check(&self, key: &RouteKey, limits: TenantLimits) -> Result<(), LimitExceeded> {
         let totals = self.totals.get(key.id.tenant_name()).copied().unwrap_or_default();
-        let quota = if limits.tunnels.is_some_and(|most| totals.tunnels >= most) {
-            Quota::TokenTunnels
+        let limit = if limits.tunnels.is_some_and(|most| totals.tunnels >= most) {
+            TenantLimit::Tunnels
         } else if limits.endpoints.is_some_and(|most| totals.endpoints >= most)
             && !self.is_online(key)
         {
-            Quota::TokenEndpoints
+            TenantLimit::Endpoints
         } else {
             return Ok(());
         };
-        let owner = Owner::Endpoint(key.id.clone());
-        Err(Exceeded { claim: Claim { quota, owner }, excess: 1 })
+        Err(LimitExceeded::Tenant { limit, endpoint: key.id.clone() })
     }
 
     fn add(&mut self, key: &RouteKey, place: Place) {

@@ -447,9 +447,8 @@ impl Connection for AgentConnection {
         let now = self.clock.advance(now);
         match decision {
             Decision::Token(at, access) => self.handle_verification(now, at, access.clone()),
-            Decision::Quota(_, ruling) => self.handle_quota(now, *ruling),
+            Decision::Quota(_, result) => self.handle_quota(now, *result),
             Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
-            Decision::TenantRateExceeded(_) => debug_assert!(false, "an agent starts no calls"),
             Decision::Session(..) | Decision::Login(..) | Decision::ReviewSessions => {
                 debug_assert!(false, "an agent does not log in");
             }

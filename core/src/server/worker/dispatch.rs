@@ -77,7 +77,7 @@ impl Worker {
                 let status = if is_routed(&endpoint) { 200 } else { 404 };
                 self.deliver_reply((conn, Some(serial)), answer::plain(status, ""));
             }
-            Check::TunnelQuota(key, claims) => self.claim(conn, &key, claims),
+            Check::TunnelQuota(key, claims) => self.claim(conn, key, claims),
             Check::Token(port, token, owner) => {
                 // Endpoints without an upstream have one share of the verifications together,
                 // because a client can make up any number of names.
@@ -176,7 +176,7 @@ impl Worker {
                 self.public_ports.on_result(self.clock.now(), &change, result.err());
                 self.report_ports();
             }
-            ToWorker::Ruling(ruling) => self.handle_ruling(ruling),
+            ToWorker::Quota(decision) => self.handle_quota_decision(decision),
             ToWorker::RateReceipts(receipts) => self.handle_receipts(&receipts),
             ToWorker::Bandwidth(report) => self.shaper.on_report(self.clock.now(), &report),
         }

@@ -2,7 +2,7 @@
 
 use super::Worker;
 use super::connections::QuotaState;
-use crate::access::quotas::{Claim, Exceeded, Ruling, Usage};
+use crate::access::quotas::{Claim, Limit, LimitExceeded, QuotaDecision, QuotaRequest};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -21,43 +21,46 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Pending;
         }
-        self.send_to_node(ToNode::Usage(Usage::Claimed(self.id, conn, None, Vec::from([claim]))));
+        let claims = Vec::from([claim]);
+        let request = QuotaRequest::Reserve { worker: self.id, conn, route: None, claims };
+        self.send_to_node(ToNode::Quota(request));
     }
 
     /// Asks the control plane to reserve quota for a new tunnel.
-    pub(super) fn claim(&mut self, conn: ConnId, key: &RouteKey, claims: Vec<Claim>) {
+    pub(super) fn claim(&mut self, conn: ConnId, key: RouteKey, claims: Vec<Claim>) {
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Counted;
-            let usage = Usage::Claimed(self.id, conn, Some(key.encode().into_owned()), claims);
-            self.send_to_node(ToNode::Usage(usage));
+            let request = QuotaRequest::Reserve { worker: self.id, conn, route: Some(key), claims };
+            self.send_to_node(ToNode::Quota(request));
         }
     }
 
     /// Releases the quota that a closed connection had reserved, if any.
     pub(super) fn release(&mut self, conn: ConnId, quota_state: QuotaState) {
         if quota_state != QuotaState::Uncounted {
-            self.send_to_node(ToNode::Usage(Usage::Released(self.id, conn)));
+            self.send_to_node(ToNode::Quota(QuotaRequest::Release { worker: self.id, conn }));
         }
     }
 
     /// Handles a quota decision or rate limit update from the control plane.
-    pub(super) fn handle_ruling(&mut self, ruling: Ruling) {
-        let now = self.clock.now();
-        let (conn, ruling) = match ruling {
-            Ruling::Claimed(conn, ruling) => (conn, ruling),
-            Ruling::Spent(all) => {
-                return all
-                    .iter()
-                    .for_each(|(claim, spent)| self.rates.apply_update(now, claim, *spent));
+    pub(super) fn handle_quota_decision(&mut self, decision: QuotaDecision) {
+        match decision {
+            QuotaDecision::Reservation(conn, result) => self.handle_reservation(conn, result),
+            QuotaDecision::RatesExceeded(rates) => {
+                for (key, filled) in &*rates {
+                    self.rates.apply_update(self.clock.now(), key, *filled);
+                }
             }
-        };
+        }
+    }
+
+    /// Continues or refuses a new connection or tunnel.
+    fn handle_reservation(&mut self, conn: ConnId, result: Result<(), LimitExceeded>) {
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let is_new = entry.quota_state == QuotaState::Pending;
         entry.quota_state = QuotaState::Counted;
-        let allowed = ruling.as_ref().copied().map_err(|exceeded| exceeded.claim.quota);
-        if let Some(limit) = ruling.as_ref().err().and_then(|it| it.claim.tenant_limit()) {
-            self.with_agent(conn, |agent, now| agent.exceed_tenant_limit(now, limit));
-        } else if !is_new {
+        let allowed = result.as_ref().copied().map_err(LimitExceeded::limit);
+        if !is_new {
             self.decide(conn, &Decision::Quota(0, allowed));
         } else if allowed.is_err()
             && let Some(admission) = entry.connection_mut().admission()
@@ -65,9 +68,12 @@ impl Worker {
             admission.mark_over_quota();
         }
         self.conns.touch(conn);
-        if let Err(Exceeded { claim, excess }) = ruling {
-            self.exceeded(&claim);
-            if is_new && usize::try_from(excess).is_ok_and(|excess| excess > RESERVE) {
+        if let Err(exceeded) = result {
+            self.log_exceeded(exceeded.limit(), || exceeded.owner());
+            if is_new
+                && let LimitExceeded::Node { excess, .. } = exceeded
+                && usize::try_from(excess).is_ok_and(|excess| excess > RESERVE)
+            {
                 self.drop_excess(conn);
             }
         }
@@ -85,12 +91,11 @@ impl Worker {
         self.remove(conn);
     }
 
-    /// Logs an exceeded quota, subject to log throttling.
-    pub(super) fn exceeded(&mut self, claim: &Claim) {
-        if let Some(suppressed) = self.refusals.throttle_quota(claim.quota, self.clock.now()) {
-            let (quota, owner) =
-                (claim.tenant_limit().unwrap_or(claim.quota.key()), claim.owner.text());
-            self.actions.push_back(Action::Note(Note::Exceeded { quota, owner, suppressed }));
+    /// Logs an exceeded limit, subject to log throttling.
+    pub(super) fn log_exceeded(&mut self, limit: Limit, owner: impl FnOnce() -> String) {
+        if let Some(suppressed) = self.refusals.throttle_limit(limit, self.clock.now()) {
+            let note = Note::Exceeded { quota: limit.key(), owner: owner(), suppressed };
+            self.actions.push_back(Action::Note(note));
         }
     }
 }

@@ -2,19 +2,19 @@
 
 use super::Worker;
 use crate::access::auth::RevokedName;
-use crate::access::quotas::{Claim, Owner, Quota, RateLimit, RateReceipt, Verdict};
+use crate::access::quotas::{Quota, RateKey, RateLimit, RateReceipt, Verdict};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::proxy::call::Call;
 use crate::routing::EndpointId;
 use crate::server::check::Decision;
-use crate::server::message::{PendingCall, ToNode};
+use crate::server::message::{CallId, PendingCall, ToNode};
 
 /// The requests that wait for a receipt, by rate limit and in the order of their arrival.
 #[derive(Default, Debug)]
 pub(super) struct Deferred {
-    queues: SortedMap<Claim, VecDeque<Charge>>,
+    queues: SortedMap<RateKey, VecDeque<Charge>>,
     total: usize,
 }
 
@@ -22,25 +22,25 @@ impl Deferred {
     /// Returns whether another request may wait for `limit`. More than one bucket's worth of
     /// requests could not be admitted anyway.
     fn has_room(&self, limit: &RateLimit) -> bool {
-        let waiting = self.queues.get(&limit.claim).map_or(0, VecDeque::len);
-        self.total < DEFERRED_MAX && u32::try_from(waiting).is_ok_and(|it| it < limit.most)
+        let waiting = self.queues.get(&limit.key).map_or(0, VecDeque::len);
+        self.total < DEFERRED_MAX && u32::try_from(waiting).is_ok_and(|count| count < limit.most)
     }
 
-    fn push(&mut self, claim: Claim, charge: Charge) {
+    fn push(&mut self, key: RateKey, charge: Charge) {
         self.total += 1;
-        self.queues.entry(claim).or_default().push_back(charge);
+        self.queues.entry(key).or_default().push_back(charge);
     }
 
-    /// Returns the limit that the first request in the queue of `claim` waits for.
-    fn next_limit(&self, claim: &Claim) -> Option<&RateLimit> {
-        self.queues.get(claim)?.front()?.limits.iter().flatten().next()
+    /// Returns the limit that the first request in the queue of `key` waits for.
+    fn next_limit(&self, key: &RateKey) -> Option<&RateLimit> {
+        self.queues.get(key)?.front()?.limits.iter().flatten().next()
     }
 
-    fn pop(&mut self, claim: &Claim) -> Option<Charge> {
-        let queue = self.queues.get_mut(claim)?;
+    fn pop(&mut self, key: &RateKey) -> Option<Charge> {
+        let queue = self.queues.get_mut(key)?;
         let charge = queue.pop_front()?;
         if queue.is_empty() {
-            self.queues.remove(claim);
+            self.queues.remove(key);
         }
         self.total -= 1;
         Some(charge)
@@ -61,7 +61,8 @@ struct Charge {
 impl Worker {
     /// Counts a request against the rate limit of its client's address.
     pub(super) fn charge_address(&mut self, conn: ConnId, serial: u64, address: IpAddr) {
-        let limits = [self.rate_limit(Quota::AddressRequests, || Owner::at(address)), None, None];
+        let limits =
+            [self.rate_limit(Quota::AddressRequests, || RateKey::for_client(address)), None, None];
         self.charge(Charge { conn, serial, limits, call: None });
     }
 
@@ -70,40 +71,40 @@ impl Worker {
     pub(super) fn charge_call(&mut self, call: Box<PendingCall>, token: Option<RevokedName>) {
         let endpoint = &call.endpoint.id;
         let limits = [
-            token.and_then(|it| self.rate_limit(Quota::TokenRequests, || Owner::Token(it))),
-            self.rate_limit(Quota::EndpointRequests, || Owner::Endpoint(endpoint.clone())),
+            token.and_then(|subject| {
+                self.rate_limit(Quota::TokenRequests, || RateKey::Token(subject))
+            }),
+            self.rate_limit(Quota::EndpointRequests, || RateKey::Endpoint(endpoint.clone())),
             self.tenant_rate_limit(endpoint),
         ];
-        let (conn, serial) = (call.call.conn, call.call.serial);
+        let CallId { conn, serial, .. } = call.call;
         self.charge(Charge { conn, serial, limits, call: Some(call) });
     }
 
-    fn rate_limit(&self, quota: Quota, owner: impl FnOnce() -> Owner) -> Option<RateLimit> {
-        let (most, workers) = (self.settings.quotas.get(quota)?, self.settings.quotas.workers);
-        Some(RateLimit { claim: Claim { quota, owner: owner() }, most, workers })
+    fn rate_limit(&self, quota: Quota, key: impl FnOnce() -> RateKey) -> Option<RateLimit> {
+        let most = self.settings.quotas.get(quota)?;
+        Some(RateLimit { key: key(), most, workers: self.settings.quotas.workers })
     }
 
     fn tenant_rate_limit(&self, endpoint: &EndpointId) -> Option<RateLimit> {
         let name = self.has_tenants().then(|| endpoint.tenant_name())?;
         let most = self.snapshot.registry.tenant(name)?.limits.requests?;
-        let owner = Owner::Token(RevokedName::new(name));
-        let claim = Claim { quota: Quota::EndpointRequests, owner };
         let most = u32::try_from(most).unwrap_or(u32::MAX);
-        Some(RateLimit { claim, most, workers: self.workers })
+        Some(RateLimit { key: RateKey::Tenant(name.into()), most, workers: self.workers })
     }
 
     /// Continues, refuses or defers a request.
     fn charge(&mut self, mut charge: Charge) {
-        let (conn, serial) = (charge.conn, charge.serial);
+        let Charge { conn, serial, .. } = charge;
         for slot in &mut charge.limits {
             let Some(limit) = slot else { continue };
             match self.rates.take(self.clock.now(), limit) {
                 Verdict::Allowed => *slot = None,
                 Verdict::Deferred if self.deferred.has_room(limit) => {
-                    return self.deferred.push(limit.claim.clone(), charge);
+                    return self.deferred.push(limit.key.clone(), charge);
                 }
                 Verdict::Deferred | Verdict::Refused => {
-                    return self.refuse_over_rate(conn, serial, &limit.claim);
+                    return self.refuse_over_rate(conn, serial, &limit.key);
                 }
             }
         }
@@ -113,22 +114,18 @@ impl Worker {
         }
     }
 
-    fn refuse_over_rate(&mut self, conn: ConnId, serial: u64, claim: &Claim) {
-        self.exceeded(claim);
-        let decision = match claim.tenant_limit() {
-            Some(_) => Decision::TenantRateExceeded(serial),
-            None => Decision::Quota(serial, Err(claim.quota)),
-        };
-        self.decide(conn, &decision);
+    fn refuse_over_rate(&mut self, conn: ConnId, serial: u64, key: &RateKey) {
+        self.log_exceeded(key.limit(), || key.owner());
+        self.decide(conn, &Decision::Quota(serial, Err(key.limit())));
     }
 
     /// Applies the control plane's receipts, and retries the requests that wait for them.
     pub(crate) fn handle_receipts(&mut self, receipts: &[RateReceipt]) {
         for receipt in receipts {
             self.rates.confirm(self.clock.now(), receipt);
-            while let Some(limit) = self.deferred.next_limit(&receipt.claim)
+            while let Some(limit) = self.deferred.next_limit(&receipt.key)
                 && !self.rates.defers(self.clock.now(), limit)
-                && let Some(charge) = self.deferred.pop(&receipt.claim)
+                && let Some(charge) = self.deferred.pop(&receipt.key)
             {
                 if !self.is_abandoned(&charge) {
                     self.charge(charge);

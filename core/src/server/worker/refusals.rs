@@ -1,6 +1,6 @@
 //! Log throttling for refusals, so that unauthenticated peers cannot flood the log.
 
-use crate::access::quotas::Quota;
+use crate::access::quotas::{Limit, Quota, TenantLimit};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
@@ -15,7 +15,7 @@ use crate::interface::note::Note;
 pub(super) struct Refusals {
     ports: SortedMap<(Port, Reason), Throttle>,
     rules: SortedMap<(String, Reason), Throttle>,
-    quotas: SortedMap<Quota, Throttle>,
+    limits: SortedMap<Limit, Throttle>,
     suspensions: Throttle,
     /// The start of the current one-second window, and the number of over-quota requests in it.
     exceeding: (Instant, u32),
@@ -49,10 +49,17 @@ impl Refusals {
         self.ports.entry((port, reason)).or_default().tell(now, QUIET)
     }
 
-    /// Throttles logging of an exceeded quota, across all owners. Returns the suppressed count if
+    /// Throttles logging of an exceeded limit, across all owners. Returns the suppressed count if
     /// the event should be logged.
-    pub(super) fn throttle_quota(&mut self, quota: Quota, now: Instant) -> Option<u64> {
-        self.quotas.entry(quota).or_default().tell(now, QUIET)
+    pub(super) fn throttle_limit(&mut self, limit: Limit, now: Instant) -> Option<u64> {
+        // A tenant's limit shares the throttle of the node's quota on the same resource, if any.
+        let group = match limit {
+            Limit::Tenant(TenantLimit::Requests) => Limit::Node(Quota::EndpointRequests),
+            Limit::Tenant(TenantLimit::Tunnels) => Limit::Node(Quota::TokenTunnels),
+            Limit::Tenant(TenantLimit::Endpoints) => Limit::Node(Quota::TokenEndpoints),
+            Limit::Node(_) => limit,
+        };
+        self.limits.entry(group).or_default().tell(now, QUIET)
     }
 
     /// Throttles logging of suspended tenants' agents, whose retries must not hide other refusals.

@@ -4,7 +4,6 @@
 use super::registration::Registration;
 use super::{Exchange, login};
 use crate::access::endpoints::{Rule, basic_challenge};
-use crate::access::quotas::TENANT_RATE;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Port;
@@ -209,7 +208,7 @@ impl Exchange {
     pub(in crate::server::client) fn resume(&mut self, client: &mut Client, decision: &Decision) {
         let applies = match decision {
             // The request may have been answered while it waited for a rate limit.
-            Decision::Quota(serial, _) | Decision::TenantRateExceeded(serial) => {
+            Decision::Quota(serial, _) => {
                 let is_seeking = self.request.call.as_ref().is_some_and(|call| call.is_seeking());
                 *serial == self.serial && (is_seeking || self.request.suspended.is_some())
             }
@@ -230,17 +229,10 @@ impl Exchange {
             (Some(Suspended::Call(Awaited::RateLimit, call)), Decision::Quota(_, Ok(()))) => {
                 self.admit(client, call);
             }
-            (Some(Suspended::Own(OwnRequest::Register(agent))), Decision::Quota(_, Err(quota))) => {
-                self.refuse_registration(client, *agent, Refusal::Quota(*quota));
+            (Some(Suspended::Own(OwnRequest::Register(agent))), Decision::Quota(_, Err(limit))) => {
+                self.refuse_registration(client, *agent, Refusal::Quota(*limit));
             }
-            (_, Decision::Quota(_, Err(quota))) => self.deny(client, None, Refusal::Quota(*quota)),
-            (_, Decision::TenantRateExceeded(_)) => {
-                self.refused_by(TENANT_RATE.into());
-                let why = format_args!(
-                    "rate limit exceeded for this tenant: retry later ({TENANT_RATE})"
-                );
-                self.refuse_with(client, Reason::QuotaExceeded, &why);
-            }
+            (_, Decision::Quota(_, Err(limit))) => self.deny(client, None, Refusal::Quota(*limit)),
             (Some(Suspended::Call(Awaited::Session, call)), Decision::Session(_, expires)) => {
                 self.session_checked(client, *expires);
                 self.admit(client, call);

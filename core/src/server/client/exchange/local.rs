@@ -47,9 +47,9 @@ impl Exchange {
         match refusal {
             Refusal::Plain(reason) => self.refuse(client, reason),
             Refusal::Explained(reason, why) => self.refuse_with(client, reason, &why),
-            Refusal::Quota(quota) => {
-                self.refused_by(quota.key().into());
-                self.refuse_with(client, Reason::QuotaExceeded, &quota);
+            Refusal::Quota(limit) => {
+                self.refused_by(limit.key().into());
+                self.refuse_with(client, Reason::QuotaExceeded, &limit);
             }
             Refusal::ByRule((reason, hint)) => {
                 // The only 401 with a header of its own is the HTTP Basic challenge.

@@ -4,7 +4,7 @@ use super::{
     AgentConnection, Registration, ReportedState, ServerHandshake, ShortcutKind, Stage, Waiting,
 };
 use crate::access::auth::Token;
-use crate::access::quotas::{Owner, Quota};
+use crate::access::quotas::{Limit, Owner};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -94,23 +94,24 @@ impl AgentConnection {
     }
 
     /// Registers or refuses the agent that waits for a decision on its tunnel quotas.
-    pub(super) fn handle_quota(&mut self, now: Instant, ruling: Result<(), Quota>) {
-        let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|it| *it) else { return };
-        let Err(quota) = ruling else { return self.register(now, admitted) };
-        let (port, peer, reason) = (Port::Upstream, self.peer, Reason::QuotaExceeded);
-        let token = admitted.token.as_ref().map(|(token, _)| token);
-        self.actions.extend(admitted.refusal(token, reason));
-        let reply = answer::error_with_message(reason, &quota, "");
-        self.refuse_with(now, reply, Note::Refused { port, peer, reason, suppressed: 0 });
-    }
-
-    /// Refuses the agent that waits for its quotas, because its tenant has reached `limit`.
-    pub(in crate::server) fn exceed_tenant_limit(&mut self, now: Instant, limit: &str) {
-        let Some(Waiting::Quotas(admitted)) = self.waiting.take().map(|it| *it) else { return };
-        let why = format!("{OVER_LIMIT} ({limit})");
-        let reply = answer::error_with_message(Reason::QuotaExceeded, &why, "");
-        self.postpone(now, &admitted, (Reason::QuotaExceeded, Cause::QuotaExceeded), reply);
-        self.open(now);
+    pub(super) fn handle_quota(&mut self, now: Instant, result: Result<(), Limit>) {
+        let Some(waiting) = self.waiting.take() else { return };
+        let Waiting::Quotas(admitted) = *waiting else { return };
+        let Err(limit) = result else { return self.register(now, admitted) };
+        let reason = Reason::QuotaExceeded;
+        let reply = answer::error_with_message(reason, &limit, "");
+        match limit {
+            Limit::Node(_) => {
+                let token = admitted.token.as_ref().map(|(token, _)| token);
+                self.actions.extend(admitted.refusal(token, reason));
+                let note =
+                    Note::Refused { port: Port::Upstream, peer: self.peer, reason, suppressed: 0 };
+                self.refuse_with(now, reply, note);
+            }
+            Limit::Tenant(_) => {
+                self.postpone(now, &admitted, (reason, Cause::QuotaExceeded), reply);
+            }
+        }
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
@@ -225,5 +226,4 @@ fn suspension() -> answer::Reply {
 }
 
 const SUSPENDED: &str = "the endpoint's tenant is suspended: contact the server's operator";
-const OVER_LIMIT: &str = "the tenant has reached a limit: stop an agent, or ask for a higher limit";
 const PENDING: &str = "this node has not received the cluster's objects yet: retry later";

@@ -1,0 +1,29 @@
+//! The messages about quotas between the workers and the control plane.
+
+use super::{Claim, LimitExceeded, RateKey};
+use crate::basics::id::{ConnId, WorkerId};
+use crate::basics::prelude::*;
+use crate::routing::RouteKey;
+
+/// A quota message from a worker to the control plane.
+#[derive(Clone, Debug)]
+pub enum QuotaRequest {
+    /// Count this usage of rate limits without sending a receipt. Each amount is the time that the
+    /// token bucket needs to refill it.
+    CountRates(Vec<(RateKey, Duration)>),
+    /// Reserve quota units for a connection. A tunnel has a `route`, and also counts against the
+    /// limits of its tenant. The control plane replies with [`QuotaDecision::Reservation`].
+    Reserve { worker: WorkerId, conn: ConnId, route: Option<RouteKey>, claims: Vec<Claim> },
+    /// Release everything that a closed connection has reserved.
+    Release { worker: WorkerId, conn: ConnId },
+}
+
+/// A quota message from the control plane to a worker.
+#[derive(Clone, Debug)]
+pub enum QuotaDecision {
+    /// The workers together have exceeded these rate limits. Each duration is the time until the
+    /// token bucket is full again.
+    RatesExceeded(Arc<[(RateKey, Duration)]>),
+    /// The reply to [`QuotaRequest::Reserve`].
+    Reservation(ConnId, Result<(), LimitExceeded>),
+}
