@@ -1,4 +1,5 @@
-//! The released form of a [`Principal`]: a [`Grant`] that encodes the role in reserved names.
+//! The released form of a [`Principal`]: a [`Grant`] that encodes the role in reserved names, and
+//! plain names as the last pattern `*`.
 
 use crate::access::auth::principal::{Principal, Role};
 use crate::access::auth::{CREDENTIAL_ISSUER, EndpointPattern, Grant};
@@ -18,13 +19,15 @@ impl Principal {
         let role = match port {
             _ if grant.is_credential() && grant.endpoints.is_empty() => Role::TenantReader,
             _ if grant.is_credential() => Role::Tenant,
-            Port::Admin if grant.endpoints.iter().any(|it| it.as_str() == READ_ONLY) => {
+            Port::Admin if grant.endpoints.iter().any(|pattern| pattern.as_str() == READ_ONLY) => {
                 Role::Reader
             }
             Port::Admin => Role::Operator,
             Port::Proxy | Port::Upstream | Port::Gossip | Port::Redirect => Role::User,
         };
-        Self { role, grant }
+        let matches_all = grant.endpoints.last().is_some_and(|pattern| pattern.as_str() == "*");
+        let plain_names = grant.is_credential() && matches_all;
+        Self { role, grant, plain_names }
     }
 
     pub(super) fn to_grant(&self) -> Grant {
@@ -37,3 +40,22 @@ impl Principal {
 }
 
 const READ_ONLY: &str = "~read-only";
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::access::auth::RevokedName;
+    use crate::cluster::management::grants::with_issuer;
+
+    #[test]
+    fn only_a_credential_that_matches_every_name_has_plain_names() {
+        let has_plain_names = |subject, pattern| {
+            let endpoints = [EndpointPattern::parse(pattern).unwrap()].into();
+            let grant = Grant { endpoints, subject: Some(subject), ..Grant::default() };
+            Principal::from_grant(Port::Upstream, grant).plain_names
+        };
+        assert!(has_plain_names(with_issuer("alice"), "*"));
+        assert!(!has_plain_names(with_issuer("alice"), "alice-*"));
+        assert!(!has_plain_names(RevokedName::new("alice"), "*"));
+    }
+}

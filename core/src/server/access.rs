@@ -54,7 +54,7 @@ impl Access {
 
     /// Withdraws other tenants' names from a credential with plain names.
     pub(super) fn among(self, registry: &Arc<Registry>) -> Self {
-        Self { registry: self.principal.has_plain_names().then(|| Arc::clone(registry)), ..self }
+        Self { registry: self.principal.plain_names.then(|| Arc::clone(registry)), ..self }
     }
 
     /// Withdraws the access to `revoked`, which is a subset of the connection's current endpoints.
@@ -250,7 +250,7 @@ mod tests {
     fn access(lasts: u64) -> Access {
         let (lasts, leeway) = (Duration::from_secs(lasts), Duration::from_mins(1));
         let grant = Grant { lasts, leeway, ..Grant::default() };
-        Access::new(Instant::ZERO, Arc::new(Principal { role: Role::User, grant }))
+        Access::new(Instant::ZERO, Arc::new(Principal::new(Role::User, grant)))
     }
 
     fn play(lease: &mut Lease) -> Vec<(u64, Due)> {

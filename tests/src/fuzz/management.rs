@@ -138,7 +138,7 @@ impl Api {
             Message::Worker(_) => self.worker.handle(NOW, Input::Letter(message)),
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 let grant = Grant { lasts: Duration::MAX, ..Grant::default() };
-                let found = Ok(Arc::new(Principal { role: Role::Operator, grant }));
+                let found = Ok(Arc::new(Principal::new(Role::Operator, grant)));
                 self.deliver(Message::Worker(ToWorker::Verified { port, token, found }));
             }
             Message::Verifier(_) | Message::Driver(_) | _ => {}

@@ -46,7 +46,7 @@ pub(crate) fn call_as(rig: &mut Rig, tenant: &str, line: &str, body: &str) -> (u
         if let Message::Node(ToNode::AdminRequest(request)) = &mut message {
             let grant = Grant { name: tenant.into(), ..Grant::default() };
             Arc::make_mut(request).caller =
-                Caller::Holder(Principal { role: Role::Tenant, grant }.into());
+                Caller::Holder(Principal::new(Role::Tenant, grant).into());
         }
         rig.write_to(Address::Node, message);
     }

@@ -183,8 +183,8 @@ impl Policy {
         let claimed = claimed.map_err(|_| Refusal::Malformed)?;
         // Check revocations first, so that they apply even while the issuer's keys are unavailable.
         let id = unrevoked_id(&claimed)?;
-        let Principal { role, grant } = self.by_rules(&header, &claimed, token, occasion)?;
-        Ok(Principal { role, grant: Grant { id, ..grant } })
+        let Principal { role, grant, .. } = self.by_rules(&header, &claimed, token, occasion)?;
+        Ok(Principal::new(role, Grant { id, ..grant }))
     }
 
     /// Evaluates all rules for the token's claimed issuer and merges the endpoints that they allow.
@@ -302,7 +302,7 @@ impl Rule {
             return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
         }
         let endpoints = self.endpoints.iter().filter_map(|template| template.fill(claims));
-        Ok(Principal { role: self.role, grant: Grant { endpoints: endpoints.collect(), ..grant } })
+        Ok(Principal::new(self.role, Grant { endpoints: endpoints.collect(), ..grant }))
     }
 }
 
@@ -321,7 +321,7 @@ pub(super) fn own(
     let grant = check_validity(claims, occasion)?;
     let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
     let endpoints = listed.filter_map(|one| EndpointPattern::parse(one.as_str()?).ok());
-    Ok(Principal { role, grant: Grant { endpoints: endpoints.collect(), ..grant } })
+    Ok(Principal::new(role, Grant { endpoints: endpoints.collect(), ..grant }))
 }
 
 /// Returns whether the token's `aud` claim is or contains `audience`.

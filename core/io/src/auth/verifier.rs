@@ -205,7 +205,7 @@ impl Verifier {
         use CredentialError::{Deleted, Expired, Revoked};
         if matches!(why, Refusal::Credential(Deleted)) {
             // Without the hash, nothing proves that the token is genuine.
-            let nobody = Principal { role: Role::User, grant: Grant::default() };
+            let nobody = Principal::new(Role::User, Grant::default());
             return Some((Cause::CredentialDeleted, nobody));
         }
         let expired = matches!(why, Refusal::Expired(_) | Refusal::Credential(Expired));

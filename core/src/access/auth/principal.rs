@@ -11,6 +11,9 @@ pub struct Principal {
     pub role: Role,
     /// The endpoints, names and lifetime of the token.
     pub grant: Grant,
+    /// Whether the token is a credential that also covers the names without a tenant. Its grant
+    /// then matches every name, and the registry withholds the names of other tenants.
+    pub plain_names: bool,
 }
 
 /// The kind of a token's holder. Of two roles that rules give to one token, the greater applies.
@@ -29,14 +32,14 @@ pub enum Role {
 }
 
 impl Principal {
+    /// Creates a holder without plain names.
+    pub const fn new(role: Role, grant: Grant) -> Self {
+        Self { role, grant, plain_names: false }
+    }
+
     /// Returns the tenant's name, if the token is a credential.
     pub fn tenant(&self) -> Option<&str> {
         matches!(self.role, Role::Tenant | Role::TenantReader).then_some(&self.grant.name)
-    }
-
-    /// Returns whether the token is a credential that also covers the names without a tenant.
-    pub(crate) fn has_plain_names(&self) -> bool {
-        self.tenant().is_some() && self.grant.endpoints.last().is_some_and(|it| it.as_str() == "*")
     }
 
     /// Returns whether `endpoint` is a subdomain of a name that the holder may not use. No pattern

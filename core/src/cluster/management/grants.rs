@@ -88,7 +88,8 @@ impl CredentialCheck<'_> {
         } else {
             let role =
                 if credential.scope == Scope::Read { Role::TenantReader } else { Role::Tenant };
-            Ok(Principal { role, grant: self.grant(tenant, &id, credential) })
+            let grant = self.grant(tenant, &id, credential);
+            Ok(Principal { role, grant, plain_names: credential.plain_names })
         }
     }
 

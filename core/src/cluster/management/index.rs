@@ -85,9 +85,9 @@ impl Index {
         let active = entry.and_then(|Entry { object, created, .. }| {
             let scope = object.as_ref()?.effective_scope();
             let endpoints = object.as_ref()?.patterns().flat_map(EndpointPattern::parse).collect();
-            let Credential { hash, expires, issued, .. } = object?;
+            let Credential { hash, plain_names, expires, issued, .. } = object?;
             let issued = issued.unwrap_or(created);
-            Some(ActiveCredential { hash, scope, endpoints, created, issued, expires })
+            Some(ActiveCredential { hash, scope, endpoints, plain_names, created, issued, expires })
         });
         self.registry.credentials.set(key, active);
         self.registry.deleted_credentials.set(key, deleted);

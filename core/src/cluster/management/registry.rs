@@ -77,6 +77,8 @@ pub struct ActiveCredential {
     pub scope: Scope,
     /// The endpoints that the token covers.
     pub endpoints: Vec<EndpointPattern>,
+    /// Whether the token also covers the names without a tenant.
+    pub plain_names: bool,
     /// When the credential was created, in Unix seconds.
     pub created: u64,
     /// The issue time with which revocations are compared, in Unix seconds.
@@ -99,14 +101,14 @@ impl Registry {
     /// Returns whether a credential with plain names, whose grant matches every name, must not use
     /// `endpoint`, because it belongs to another tenant.
     pub(crate) fn withholds(&self, holder: &Principal, endpoint: &EndpointId) -> bool {
-        holder.has_plain_names()
+        holder.plain_names
             && endpoint.tenant_name() != holder.grant.name
             && !self.is_plain(endpoint.as_str())
     }
 
     /// Returns whether a credential has lost its plain names, because its tenant is suspended.
     pub(crate) fn suspends_plain_names(&self, holder: &Principal) -> bool {
-        holder.has_plain_names() && self.suspended.get(&holder.grant.name).is_some()
+        holder.plain_names && self.suspended.get(&holder.grant.name).is_some()
     }
 
     /// Returns a tenant's limits, if they restrict its endpoints or tunnels.

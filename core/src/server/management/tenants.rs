@@ -124,8 +124,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 /// Returns whether a credential has plain names, and the names of a new tenant are in use.
 fn has_plain_users(tx: &Transaction<'_>, name: &str) -> bool {
     let registry = tx.registry();
-    let mut patterns = registry.credentials.iter().filter_map(|(_, it)| it.endpoints.last());
-    patterns.any(|it| it.as_str() == "*")
+    registry.credentials.iter().any(|(_, credential)| credential.plain_names)
         && (tx.node.routes.entries().any(|(key, _)| key.id.tenant_name() == name)
             || registry.rules.iter().any(|(key, _)| owner(key) == name)
             || registry.hosts.iter().any(|(key, _)| owner(key) == name))

@@ -411,7 +411,7 @@ impl Rig {
                 check.verify(token.as_bytes()).map(Arc::new).map_err(CredentialError::reason)
             } else {
                 let role = if port == Port::Admin { self.admin_role } else { Role::User };
-                let holder = self.grant.clone().map(|grant| Principal { role, grant });
+                let holder = self.grant.clone().map(|grant| Principal::new(role, grant));
                 holder.map(Arc::new).ok_or(Reason::Unauthenticated)
             };
             let answer = Message::Worker(ToWorker::Verified { port, token, found });

@@ -182,7 +182,7 @@ impl Authorizer {
         let found = found
             .and_then(|it| grants::restrict(&cx.snapshot.registry, presented.0, it, cx.unix()));
         let subdomains = cx.settings.public_url.is_some();
-        self.has_plain_names |= found.as_ref().is_ok_and(|it| it.has_plain_names());
+        self.has_plain_names |= found.as_ref().is_ok_and(|holder| holder.plain_names);
         let access = found.map(|it| {
             Access::new(cx.now, it).with_subdomains(subdomains).among(&cx.snapshot.registry)
         });
