@@ -180,10 +180,18 @@ pub mod server {
     pub use crate::server::node::Node;
     pub use crate::server::options::{Options, PortRange};
     pub use crate::server::snapshot::Snapshot;
-    pub use crate::server::status::details::{
-        AvoidedUpstreams, Details, HealthDetails, Receipt, Render,
-    };
     pub use crate::server::worker::Worker;
+}
+
+/// The results of the status queries to a single node.
+pub mod status {
+    pub use crate::server::status::entries::{
+        AvoidedUpstreams, EndpointDetail, EndpointEntry, NodeEntry, TargetEntry, TunnelEntry,
+        TunnelHealth,
+    };
+    pub use crate::server::status::report::{
+        AdminPage, ControlPlaneMetrics, HealthMetrics, Receipt, Render, StatusReport,
+    };
 }
 
 /// The two ends of a resumable TCP connection.

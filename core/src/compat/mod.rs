@@ -13,4 +13,6 @@ pub(crate) mod routing;
 pub(crate) mod rules;
 pub(crate) mod server;
 mod status;
+mod status_conversions;
+pub(crate) mod status_types;
 mod translate;

@@ -5,6 +5,7 @@
 //! were added later, and the removal of revocations, have no letters at all.
 
 use super::letter::Letter;
+use super::status_types::{Inquiry, NodePart, Part, Report};
 use crate::basics::id::{AskId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::prelude::*;
@@ -19,7 +20,6 @@ use crate::server::cluster_query::Job;
 use crate::server::message::{Message, ToNode, ToWorker};
 use crate::server::node::Node;
 use crate::server::status::query::{StatusQuery, Tallies};
-use crate::server::status::{Inquiry, NodePart, Part, Report};
 use crate::server::worker::Worker;
 
 /// The queries for which a released worker is collecting parts.
@@ -46,7 +46,7 @@ impl Collector {
         } else if let Input::Letter(Letter::Inquire(inquiry)) = input {
             self.tick(worker, now);
             let (id, part) = worker.status_part(&inquiry.query, TenantFilter::ALL);
-            self.replies.push_back(report(inquiry.by, inquiry.ask, Part::Worker(id, part)));
+            self.replies.push_back(report(inquiry.by, inquiry.ask, Part::Worker(id, part.into())));
         } else if let Some(input) = input.translate(convert) {
             worker.handle(now, input);
         }
@@ -94,8 +94,8 @@ impl Collector {
     fn add(&mut self, ask: AskId, part: Part) -> Option<Response> {
         let (query, _) = self.open.get_mut(&ask)?;
         match part {
-            Part::Worker(worker, part) => query.workers.extend([(worker, part)]),
-            Part::Node(part, workers) => query.node = Some((part, workers)),
+            Part::Worker(worker, part) => query.workers.extend([(worker, part.into())]),
+            Part::Node(part, workers) => query.node = Some((part.into(), workers)),
             Part::Other(status, json) => return Some(Response::Json(status, json)),
             Part::Refused(reason) => return Some(Response::Error(reason)),
         }
@@ -139,7 +139,7 @@ pub(super) fn from_node(
         Response::Json(status, json) => Part::Other(status, json),
         Response::Error(reason) => Part::Refused(reason),
         Response::Http(_) => Part::Refused(Reason::NotFound),
-        Response::Report(report) => match report.0 {
+        Response::Report(report) => match Report::from(*report) {
             Report::Metrics(all, _) => Part::Node(NodePart::Numbers(all.numbers.into()), workers),
             Report::Nodes(list) => Part::Node(NodePart::Nodes(list), workers),
             Report::Tunnels(_) | Report::Revoked(..) => Part::Node(NodePart::Nothing, workers),

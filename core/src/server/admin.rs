@@ -129,7 +129,7 @@ impl AdminConnection {
             Next::Reply(reply) => self.answer(reply),
             Next::Ready if self.ready => self.answer(answer::plain(200, "ready\n")),
             Next::Ready => self.answer(answer::plain(503, "not ready\n")),
-            Next::Page(page) => self.answer(self.renderer.page(page, None)),
+            Next::Page(page) => self.answer(self.renderer.page(page)),
             Next::Run(request) => {
                 self.state = State::Running;
                 self.actions.push_back(Action::Admin(request));

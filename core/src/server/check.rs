@@ -5,7 +5,7 @@
 
 use super::access::Access;
 use super::admin::Request;
-use super::status::Page;
+use super::status::report::AdminPage;
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::quotas::{Claim, Limit, Owner};
@@ -35,7 +35,7 @@ pub(super) enum Check {
     /// Run the request with this serial number, which is for the tenants' API.
     Api(u64, Box<Request>),
     /// Render a file of the dashboard for the request with this serial number.
-    Page(u64, Page<'static>),
+    Page(u64, AdminPage<'static>),
     /// Check the session of the request with this serial number for expiry and revocation.
     Session(u64, Box<(Site, Arc<Session>)>),
     /// Perform a step of a login for the request with this serial number.

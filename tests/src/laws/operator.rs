@@ -4,8 +4,9 @@
 use crate::choices::Choices;
 use pico_core::Reason;
 use pico_core::internal::admin::{Caller, Job, Operation, Request, Response, StatusQuery};
-use pico_core::internal::server::{Details, ToWorker, Worker as Machine};
-use pico_core::server::status::{Format, Listing, Metrics, Numbers, Paging, Query, Report};
+use pico_core::internal::server::{ToWorker, Worker as Machine};
+use pico_core::internal::status::StatusReport;
+use pico_core::server::status::{Format, Listing, Metrics, Numbers, Paging, Query};
 use std::sync::Arc;
 
 /// The control plane's reaction to a request.
@@ -34,7 +35,7 @@ pub(super) fn draw_reply(choices: &mut Choices) -> Said {
 
 /// Builds the control plane's message about `request`.
 pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
-    let report = |report| Response::Report(Box::new((report, Details::default())));
+    let report = |report| Response::Report(Box::new(report));
     let response = match said {
         Said::Gather => return ToWorker::Gather(1, Arc::clone(request)),
         Said::Metrics(silent) => {
@@ -47,11 +48,18 @@ pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
                 gossip: None,
             };
             let metrics = Metrics { about, tally, workers: 4, silent, numbers };
-            report(Report::Metrics(Box::new(metrics), Format::Prometheus))
+            report(StatusReport::Metrics(
+                Box::new(metrics),
+                Some(Box::default()),
+                Format::Prometheus,
+            ))
         }
-        Said::Tunnels => {
-            report(Report::Tunnels(Listing { total: 0, items: Vec::new(), next: None, silent: 0 }))
-        }
+        Said::Tunnels => report(StatusReport::Tunnels(Listing {
+            total: 0,
+            items: Vec::new(),
+            next: None,
+            silent: 0,
+        })),
         Said::Other => Response::Json(404, "{}\n".into()),
         Said::Refused => Response::Error(Reason::UnknownNode),
     };

@@ -6,13 +6,12 @@ use pico_core::auth;
 use pico_core::event::AgentState;
 use pico_core::gossip::{Counts, Lag};
 use pico_core::id::Boot;
-use pico_core::internal::server::{AvoidedUpstreams, Details, HealthDetails, Protocol, RouteKey};
-use pico_core::routing::{EndpointId, PeerHealth};
-use pico_core::rpc::Identity;
-use pico_core::server::status::{
-    self, EndpointReport, GossipNumbers, Listing, NodeRow, Numbers, PlaceRow, Report, TunnelRow,
-    Written,
+use pico_core::internal::status::{
+    EndpointDetail, EndpointEntry, NodeEntry, StatusReport, TargetEntry, TunnelEntry,
 };
+use pico_core::routing::PeerHealth;
+use pico_core::rpc::Identity;
+use pico_core::server::status::{GossipNumbers, Listing, Numbers, Written};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -20,22 +19,20 @@ use std::time::Duration;
 
 /// Renders a report of the node with ID `node` as JSON. Metrics are rendered by the `metrics`
 /// module instead.
-pub(super) fn write(node: &str, report: &Report, details: Option<&Details>) -> Written {
-    let (node, none) = (node.to_owned(), HealthDetails::default());
-    let health = details.map_or(&none, |details| &details.health);
-    let ports = details.map_or(&[][..], |details| &details.fixed_ports);
+pub(super) fn write(node: &str, report: &StatusReport) -> Written {
+    let node = node.to_owned();
     match report {
-        Report::Nodes(list) => text(&Nodes::from((node, list))),
-        Report::Endpoints(list) => text(&Endpoints::from((node, list, health))),
-        Report::Endpoint(report) => text(&Endpoint::from((node, report, health, ports))),
-        Report::Tunnels(list) => text(&Tunnels::from((node, list, health))),
-        Report::Gossip(numbers) => text(&Gossip::from((node, &**numbers))),
-        Report::Revocations(list) => match Removed::new(&list.items, details) {
-            Some(removed) => text(&removed),
-            None => text(&Revocations::from((node, list))),
-        },
-        Report::Revoked(one, tunnels) => text(&Ended::new(one, *tunnels, details)),
-        Report::Metrics(..) => text(&()),
+        StatusReport::Nodes(list) => text(&Nodes::from((node, list))),
+        StatusReport::Endpoints(list) => text(&Endpoints::from((node, list))),
+        StatusReport::Endpoint(report) => text(&Endpoint::from((node, report))),
+        StatusReport::Tunnels(list) => text(&Tunnels::from((node, list))),
+        StatusReport::Gossip(numbers) => text(&Gossip::from((node, &**numbers))),
+        StatusReport::Revocations(list) => text(&Revocations::from((node, list))),
+        StatusReport::Revoked(revocation, tunnels, receipt) => {
+            text(&Ended::new(revocation, *tunnels, receipt.as_ref()))
+        }
+        StatusReport::Removed(list, receipt) => text(&Removed::new(&list.items, receipt)),
+        StatusReport::Metrics(..) => text(&()),
     }
 }
 
@@ -71,7 +68,7 @@ macro_rules! object {
 
 object! {
     /// The response body of `/status/nodes`.
-    Nodes from (node, list): (String, &Listing<NodeRow>) {
+    Nodes from (node, list): (String, &Listing<NodeEntry>) {
         node: String = node,
         total: usize = list.total,
         next: Option<String> = list.next.clone(),
@@ -82,7 +79,7 @@ object! {
 
 object! {
     /// One node in the list of cluster members.
-    Node from row: &NodeRow {
+    Node from row: &NodeEntry {
         id: String = row.id.clone(),
         boot: String = hex(row.boot),
         state: String = row.state.name().into(),
@@ -107,22 +104,22 @@ object! {
 
 object! {
     /// The response body of `/status/endpoints`.
-    Endpoints from (node, list, health): (String, &Listing<status::EndpointRow>, &HealthDetails) {
+    Endpoints from (node, list): (String, &Listing<EndpointEntry>) {
         node: String = node,
         total: usize = list.total,
         next: Option<String> = list.next.clone(),
-        endpoints: Vec<EndpointRow> = list.items.iter().map(|row| (row, health).into()).collect(),
+        endpoints: Vec<EndpointRow> = list.items.iter().map(Into::into).collect(),
     }
 }
 
 object! {
     /// One entry in the list of endpoints.
-    EndpointRow from (row, health): (&status::EndpointRow, &HealthDetails) {
-        endpoint: String = name(&row.endpoint),
-        protocol: Option<String> = Some(protocol(&row.endpoint).into()),
+    EndpointRow from row: &EndpointEntry {
+        endpoint: String = row.endpoint.id.to_string(),
+        protocol: Option<String> = Some(row.endpoint.protocol.name().into()),
         upstreams: u64 = row.upstreams,
-        unavailable: Option<u64> = Some(avoided(health, &row.endpoint, None).unavailable),
-        ejected: Option<u64> = Some(avoided(health, &row.endpoint, None).ejected),
+        unavailable: Option<u64> = Some(row.avoided.unavailable),
+        ejected: Option<u64> = Some(row.avoided.ejected),
         nodes: Vec<String> = row.nodes.clone(),
         nodes_total: usize = row.nodes_total,
     }
@@ -130,53 +127,52 @@ object! {
 
 object! {
     /// The response body of `/status/endpoints/<id>`.
-    Endpoint from (node, report, health, ports): (String, &EndpointReport, &HealthDetails, &Ports) {
+    Endpoint from (node, report): (String, &EndpointDetail) {
         node: String = node,
-        endpoint: String = name(&report.row.endpoint),
-        protocol: Option<String> = Some(protocol(&report.row.endpoint).into()),
-        upstreams: u64 = report.row.upstreams,
-        nodes_total: usize = report.row.nodes_total,
-        places: Vec<Place> = report.places.iter().map(|row| {
-            Place::from((row, avoided(health, &report.row.endpoint, Some(&row.node))))
-        }).collect(),
-        fixed_ports: Option<Vec<String>> = Some(fixed_ports(&report.row.endpoint, ports)),
+        endpoint: String = report.summary.endpoint.id.to_string(),
+        protocol: Option<String> = Some(report.summary.endpoint.protocol.name().into()),
+        upstreams: u64 = report.summary.upstreams,
+        nodes_total: usize = report.summary.nodes_total,
+        places: Vec<Place> = report.targets.iter().map(Place::from).collect(),
+        fixed_ports: Option<Vec<String>> =
+            Some(report.fixed_ports.iter().map(SocketAddr::to_string).collect()),
     }
 }
 
 object! {
     /// A node that serves an endpoint.
-    Place from (row, avoided): (&PlaceRow, AvoidedUpstreams) {
+    Place from row: &TargetEntry {
         node: String = row.node.clone(),
-        state: String = health(row.standing).into(),
+        state: String = health(row.health).into(),
         this: bool = row.this,
         upstreams: u64 = row.upstreams,
-        unavailable: Option<u64> = Some(avoided.unavailable),
-        ejected: Option<u64> = Some(avoided.ejected),
+        unavailable: Option<u64> = Some(row.avoided.unavailable),
+        ejected: Option<u64> = Some(row.avoided.ejected),
     }
 }
 
 object! {
     /// The response body of `/status/tunnels`.
-    Tunnels from (node, list, health): (String, &Listing<TunnelRow>, &HealthDetails) {
+    Tunnels from (node, list): (String, &Listing<TunnelEntry>) {
         node: String = node,
         total: usize = list.total,
         next: Option<String> = list.next.clone(),
         complete: bool = list.silent == 0,
-        tunnels: Vec<Tunnel> = list.items.iter().map(|row| (row, health).into()).collect(),
+        tunnels: Vec<Tunnel> = list.items.iter().map(Into::into).collect(),
     }
 }
 
 object! {
     /// One entry in the list of agent tunnels.
-    Tunnel from (row, health): (&TunnelRow, &HealthDetails) {
-        endpoint: String = name(&row.endpoint),
-        protocol: Option<String> = Some(protocol(&row.endpoint).into()),
+    Tunnel from row: &TunnelEntry {
+        endpoint: String = row.endpoint.id.to_string(),
+        protocol: Option<String> = Some(row.endpoint.protocol.name().into()),
         id: String = format!("{}-{}", row.id.0.0, row.id.1),
         worker: u16 = row.id.0.0,
         peer: String = row.peer.to_string(),
         subject: Option<String> = Some(row.subject.clone()).filter(|subject| !subject.is_empty()),
         paused: Option<bool> = Some(row.paused),
-        state: Option<String> = Some(tunnel_state(row, health).into()),
+        state: Option<String> = Some(tunnel_state(row).into()),
         shortcut: Option<String> = row.shortcut.map(|kind| kind.name().into()),
         agent: Agent = Agent::from(&row.agent),
         age_seconds: u64 = row.age.as_secs(),
@@ -273,43 +269,16 @@ object! {
     }
 }
 
-/// Returns the ID of the endpoint that has the encoded routing key `key`.
-fn name(key: &EndpointId) -> String {
-    RouteKey::decode(key.clone()).id.to_string()
-}
-
-/// The address and the TCP endpoint of each fixed port.
-type Ports = [(SocketAddr, EndpointId)];
-
-/// Returns the addresses of the fixed ports that lead to the encoded routing key `key`.
-fn fixed_ports(key: &EndpointId, ports: &Ports) -> Vec<String> {
-    let key = RouteKey::decode(key.clone());
-    let own = ports.iter().filter(|(_, id)| key.protocol == Protocol::Tcp && key.id == *id);
-    own.map(|(address, _)| address.to_string()).collect()
-}
-
-fn protocol(key: &EndpointId) -> &'static str {
-    RouteKey::decode(key.clone()).protocol.name()
-}
-
-/// Counts the avoided upstreams of `endpoint` at one node, or at all nodes.
-fn avoided(health: &HealthDetails, endpoint: &EndpointId, node: Option<&str>) -> AvoidedUpstreams {
-    let mut sum = AvoidedUpstreams::default();
-    let places = health.places.get(endpoint).into_iter().flatten();
-    for (_, counts) in places.filter(|(name, _)| node.is_none_or(|node| node == *name)) {
-        sum.unavailable += counts.unavailable;
-        sum.ejected += counts.ejected;
-    }
-    sum
-}
-
 /// Returns the name of a tunnel's state in load balancing.
-fn tunnel_state(row: &TunnelRow, health: &HealthDetails) -> &'static str {
-    match health.states.get(&row.id) {
-        _ if row.paused => AgentState::Paused.name(),
-        Some(AgentState::Unhealthy) => AgentState::Unhealthy.name(),
-        _ if health.ejected_tunnels.contains(&row.id) => "ejected",
-        _ => AgentState::Available.name(),
+fn tunnel_state(tunnel: &TunnelEntry) -> &'static str {
+    if tunnel.paused {
+        AgentState::Paused.name()
+    } else if tunnel.health.unhealthy {
+        AgentState::Unhealthy.name()
+    } else if tunnel.health.ejected {
+        "ejected"
+    } else {
+        AgentState::Available.name()
     }
 }
 

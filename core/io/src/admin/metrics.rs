@@ -8,7 +8,7 @@ mod endpoints;
 use pico_core::Reason;
 use pico_core::event::AgentState;
 use pico_core::internal::revocations::REVOCATIONS_MAX;
-use pico_core::internal::server::{Details, HealthDetails};
+use pico_core::internal::status::{ControlPlaneMetrics, HealthMetrics};
 use pico_core::server::status::{About, Format, GossipNumbers, Metrics, Written};
 use pico_core::server::{ByReason, Histogram, Statuses};
 use prometheus_client::collector::Collector;
@@ -20,8 +20,12 @@ use prometheus_client::registry::{Registry, Unit};
 use std::fmt::Result;
 
 /// Encodes `metrics` in the given exposition format.
-pub(super) fn write(metrics: &Metrics, details: Option<&Details>, format: Format) -> Written {
-    encode(Scrape(metrics.clone(), details.cloned()), format)
+pub(super) fn write(
+    metrics: &Metrics,
+    control_plane: Option<&ControlPlaneMetrics>,
+    format: Format,
+) -> Written {
+    encode(Scrape(metrics.clone(), control_plane.cloned()), format)
 }
 
 /// Encodes the metrics of `collector` in the given exposition format.
@@ -43,7 +47,7 @@ const OPENMETRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.
 
 /// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
-struct Scrape(Metrics, Option<Details>);
+struct Scrape(Metrics, Option<ControlPlaneMetrics>);
 
 impl Collector for Scrape {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
@@ -52,12 +56,14 @@ impl Collector for Scrape {
         self.requests(&mut page)?;
         self.connections(&mut page)?;
         self.calls(&mut page)?;
-        self.1.iter().try_for_each(|details| health(&mut page, &details.health))?;
-        self.1.iter().try_for_each(|details| revocations(&mut page, details))?;
-        self.1.iter().try_for_each(|details| membership(&mut page, details))?;
-        self.1.iter().try_for_each(|details| fixed_ports(&mut page, details))?;
-        self.1.iter().try_for_each(|details| acme::write(&mut page, &details.acme))?;
-        self.1.iter().try_for_each(|details| endpoints::write(&mut page, &details.traffic))?;
+        if let Some(control_plane) = &self.1 {
+            health(&mut page, &control_plane.health)?;
+            revocations(&mut page, control_plane)?;
+            membership(&mut page, control_plane)?;
+            fixed_ports(&mut page, control_plane)?;
+            acme::write(&mut page, &control_plane.acme)?;
+            endpoints::write(&mut page, &control_plane.traffic)?;
+        }
         self.0.numbers.gossip.as_ref().map_or(Ok(()), |gossip| cluster(&mut page, gossip))
     }
 }
@@ -137,7 +143,7 @@ impl Scrape {
             seconds since the Unix epoch.";
         let name = "pico_certificate_renew_by";
         let mut overdue = page.0.encode_descriptor(name, help, unit, MetricType::Gauge)?;
-        for (port, at) in self.1.iter().flat_map(|details| &details.renew_by) {
+        for (port, at) in self.1.iter().flat_map(|control_plane| &control_plane.renew_by) {
             overdue.encode_family(&[("port", *port)])?.encode_gauge(at)?;
         }
         let help = "Files that failed to reload. The log says what remains in effect.";
@@ -189,37 +195,39 @@ impl Scrape {
     }
 }
 
-fn health(page: &mut MetricWriter<'_>, health: &HealthDetails) -> Result {
+fn health(page: &mut MetricWriter<'_>, health: &HealthMetrics) -> Result {
     let help = "Tunnels whose agent is paused or whose service is unhealthy, by state.";
-    let count = |state| to_u64(health.states.values().filter(|one| **one == state).count());
-    let states = [AgentState::Paused, AgentState::Unhealthy].map(|one| (one.name(), count(one)));
+    let states = [
+        (AgentState::Paused.name(), to_u64(health.paused)),
+        (AgentState::Unhealthy.name(), to_u64(health.unhealthy)),
+    ];
     page.gauges("pico_tunnels_unavailable", help, "state", states)?;
     let help = "Upstreams that outlier detection has currently ejected from load balancing.";
     page.gauge("pico_upstreams_ejected", help, to_u64(health.ejected))?;
     page.counter("pico_ejections", "Upstreams ejected by outlier detection.", health.ejections)
 }
 
-fn revocations(page: &mut MetricWriter<'_>, details: &Details) -> Result {
-    page.gauge("pico_revocations", "Unexpired revocations.", to_u64(details.revocations))?;
+fn revocations(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
+    page.gauge("pico_revocations", "Unexpired revocations.", to_u64(control_plane.revocations))?;
     let help = "Number of unexpired revocations at which further revocations fail.";
     page.gauge("pico_revocations_limit", help, to_u64(REVOCATIONS_MAX))?;
     let help = "1 if the last write to state-dir or the revocations file failed, otherwise 0.";
-    page.gauge("pico_storage_failing", help, details.storage_failing.into())
+    page.gauge("pico_storage_failing", help, control_plane.storage_failing.into())
 }
 
-fn membership(page: &mut MetricWriter<'_>, details: &Details) -> Result {
+fn membership(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
     let help = "1 if the node is alone although cluster.join names other nodes, otherwise 0.";
-    page.gauge("pico_isolated", help, details.isolated.into())?;
+    page.gauge("pico_isolated", help, control_plane.isolated.into())?;
     let help = "How far the node's clock is ahead of the cluster's, or 0 within 5 seconds.";
     let unit = Some(&Unit::Seconds);
     let mut skew = page.0.encode_descriptor("pico_clock_skew", help, unit, MetricType::Gauge)?;
-    skew.encode_gauge(&details.clock_skew)
+    skew.encode_gauge(&control_plane.clock_skew)
 }
 
-fn fixed_ports(page: &mut MetricWriter<'_>, details: &Details) -> Result {
+fn fixed_ports(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics) -> Result {
     let help = "1 for each fixed port, with its listen address and its TCP endpoint.";
     let mut metric = page.0.encode_descriptor("pico_fixed_port", help, None, MetricType::Gauge)?;
-    for (address, endpoint) in &details.fixed_ports {
+    for (address, endpoint) in &control_plane.fixed_ports {
         let address = address.to_string();
         // The Prometheus Operator adds a label `endpoint` of its own.
         let labels = [("address", address.as_str()), ("tcp_endpoint", endpoint.as_str())];

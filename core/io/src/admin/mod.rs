@@ -5,32 +5,26 @@ pub(crate) mod metrics;
 mod page;
 pub mod receipt;
 
+pub use crate::compat::admin::{render_released, write};
 pub use page::{BASE_STYLE, FORMAT_SCRIPT};
 
 use bytes::Bytes;
-use pico_core::internal::server::Details;
-use pico_core::server::status::{Page, Report, Written};
+use pico_core::internal::status::{AdminPage, StatusReport};
+use pico_core::server::status::Written;
 
-/// Renders a page of the admin port. Use this function as
-/// [`Settings::write`](pico_core::server::Settings::write).
-pub fn write(page: Page<'_>) -> Written {
-    render(page, None)
-}
-
-/// Renders a page of the admin port with its details.
-#[doc(hidden)]
-pub fn render(page: Page<'_>, details: Option<&Details>) -> Written {
+/// Renders a page of the admin port.
+pub fn render(page: AdminPage<'_>) -> Written {
     match page {
-        Page::Home => Written { kind: "text/html; charset=utf-8", bytes: fixed(page::HOME) },
-        Page::Script => {
+        AdminPage::Home => Written { kind: "text/html; charset=utf-8", bytes: fixed(page::HOME) },
+        AdminPage::Script => {
             Written { kind: "text/javascript; charset=utf-8", bytes: fixed(&page::SCRIPT) }
         }
-        Page::Style => Written { kind: "text/css; charset=utf-8", bytes: fixed(page::STYLE) },
-        Page::Description => Written { kind: "application/json", bytes: fixed(DESCRIPTION) },
-        Page::Report(_, Report::Metrics(metrics, format)) => {
-            metrics::write(metrics, details, *format)
+        AdminPage::Style => Written { kind: "text/css; charset=utf-8", bytes: fixed(page::STYLE) },
+        AdminPage::Description => Written { kind: "application/json", bytes: fixed(DESCRIPTION) },
+        AdminPage::Report(_, StatusReport::Metrics(metrics, control_plane, format)) => {
+            metrics::write(metrics, control_plane.as_deref(), *format)
         }
-        Page::Report(node, report) => json::write(node, report, details),
+        AdminPage::Report(node, report) => json::write(node, report),
     }
 }
 

@@ -4,7 +4,7 @@ use super::json::Revocation;
 use pico_core::auth::{self, Revoked};
 use pico_core::host::Port;
 use pico_core::internal::revocations::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
-use pico_core::internal::server::{Details, Receipt};
+use pico_core::internal::status::Receipt;
 use serde::{Deserialize, Serialize};
 
 /// The response to a revoke or disconnect request.
@@ -45,27 +45,27 @@ pub struct Extent {
 }
 
 impl Ended {
-    pub(super) fn new(asked: &auth::Revocation, tunnels: usize, details: Option<&Details>) -> Self {
-        let receipt = details.and_then(|details| details.receipt.as_ref());
+    pub(super) fn new(asked: &auth::Revocation, tunnels: usize, receipt: Option<&Receipt>) -> Self {
         let added = receipt.and_then(|receipt| receipt.added.as_ref());
-        let extent = details.zip(receipt).map(|(details, receipt)| Extent::new(details, receipt));
+        let extent = receipt.map(Extent::new);
         Self { revocation: added.unwrap_or(asked).into(), tunnels: Some(tunnels), extent }
     }
 }
 
 impl Removed {
-    /// Returns the response if `details` belong to a removal.
-    pub(super) fn new(removed: &[auth::Revocation], details: Option<&Details>) -> Option<Self> {
-        let extent = Extent::new(details?, details?.receipt.as_ref()?);
-        Some(Self { removed: removed.iter().map(Revocation::from).collect(), extent })
+    pub(super) fn new(removed: &[auth::Revocation], receipt: &Receipt) -> Self {
+        Self {
+            removed: removed.iter().map(Revocation::from).collect(),
+            extent: Extent::new(receipt),
+        }
     }
 }
 
 impl Extent {
-    fn new(details: &Details, receipt: &Receipt) -> Self {
+    fn new(receipt: &Receipt) -> Self {
         let name = |port: &Port| if *port == Port::Proxy { "proxy" } else { "upstream" };
         let open_ports: Vec<String> = receipt.open_ports.iter().map(name).map(Into::into).collect();
-        let (stored, older_nodes) = (receipt.stored, receipt.older_nodes);
+        let Receipt { stored, older_nodes, .. } = *receipt;
         let mut warnings = receipt.warnings.clone();
         if let Some(added) = &receipt.added {
             warnings.add("not_durable", (!stored).then_some(NOT_STORED));
@@ -86,11 +86,11 @@ impl Extent {
             let text = format!("{older_nodes} of the nodes are older than 0.1.2: {limitation}");
             warnings.add("unsupported_node", [text]);
         }
-        if details.revocations >= REVOCATIONS_WARNING {
+        if receipt.revocations >= REVOCATIONS_WARNING {
             let text = format!(
                 "the list holds {} of at most {REVOCATIONS_MAX} revocations; remove those whose \
                  tokens have expired",
-                details.revocations
+                receipt.revocations
             );
             warnings.add("near_limit", [text]);
         }

@@ -2,6 +2,7 @@
 //!
 //! Nothing else in this crate uses them.
 
+pub(crate) mod admin;
 mod handshakes;
 mod noise;
 mod plain_http;

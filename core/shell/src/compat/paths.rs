@@ -10,7 +10,7 @@ pub mod balancer {
 
 /// Renders the responses of the admin port.
 pub mod admin {
-    pub use pico_io::admin::{render, write};
+    pub use pico_io::admin::{render_released as render, write};
 }
 
 /// Token authentication.

@@ -16,7 +16,7 @@ use crate::protocols::http1::{framing, server as http1};
 use crate::proxy::answer::{self, Reply};
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
-use crate::server::status::Page;
+use crate::server::status::report::AdminPage;
 use http::{Method, StatusCode};
 use serde_json::json;
 
@@ -47,7 +47,7 @@ pub(in crate::server) enum Next {
     Reply(Reply),
     /// Respond with the node's readiness.
     Ready,
-    Page(Page<'static>),
+    Page(AdminPage<'static>),
     /// Pass the request to the control plane.
     Run(Box<Request>),
 }

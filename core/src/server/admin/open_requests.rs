@@ -10,8 +10,8 @@ use crate::basics::time::Instant;
 use crate::proxy::answer::{self, Reply};
 use crate::server::cluster_query::Job;
 use crate::server::shares::Shares;
-use crate::server::status::details::{Details, Render};
-use crate::server::status::{Page, Query, Write};
+use crate::server::status::report::{AdminPage, Render};
+use crate::server::status::{Query, Write};
 
 /// The connections that wait for a [`Response`], each with its timeout.
 #[derive(Default, Debug)]
@@ -82,17 +82,18 @@ impl OpenRequests {
 /// The function that formats pages and reports.
 #[derive(Clone, Copy, Debug)]
 pub enum Renderer {
-    /// A function that also receives the details.
+    /// A function that receives complete reports.
     Detailed(Render),
-    /// The [`Settings::write`](crate::server::Settings::write) of the released worker, which receives no details.
+    /// The [`Settings::write`](crate::server::Settings::write) of the released worker, which
+    /// receives only the released fields.
     Released(Option<Write>),
 }
 
 impl Renderer {
-    pub(in crate::server) fn page(self, page: Page<'_>, details: Option<&Details>) -> Reply {
+    pub(in crate::server) fn page(self, page: AdminPage<'_>) -> Reply {
         match self {
-            Self::Detailed(render) => answer::page(&render(page, details)),
-            Self::Released(Some(write)) => answer::page(&write(page)),
+            Self::Detailed(render) => answer::page(&render(page)),
+            Self::Released(Some(write)) => answer::page(&page.render_released(write)),
             Self::Released(None) => answer::error_response(Reason::NotFound, ""),
         }
     }
@@ -102,7 +103,7 @@ impl Renderer {
         match response {
             Response::Json(status, json) => answer::json(*status, json),
             Response::Http(reply) => (**reply).clone(),
-            Response::Report(report) => self.page(Page::Report(node, &report.0), Some(&report.1)),
+            Response::Report(report) => self.page(AdminPage::Report(node, report)),
             Response::Error(reason) => answer::error_response(*reason, ""),
         }
     }

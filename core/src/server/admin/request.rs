@@ -9,8 +9,7 @@ use crate::proxy::answer::Reply;
 use crate::server::cluster_query::Job;
 use crate::server::management::Command;
 use crate::server::node::revocations::Edit;
-use crate::server::status::Report;
-use crate::server::status::details::Details;
+use crate::server::status::report::StatusReport;
 
 /// Identifies a request by the worker that received it and that worker's ID for it.
 pub type RequestId = (WorkerId, AskId);
@@ -64,7 +63,7 @@ pub enum Response {
     /// A response with headers of its own.
     Http(Box<Reply>),
     /// A result that the worker renders.
-    Report(Box<(Report, Details)>),
+    Report(Box<StatusReport>),
     /// The standard error response for this reason.
     Error(Reason),
 }

@@ -24,17 +24,18 @@ use crate::server::management::{
 use crate::server::node::revocations::Edit;
 use crate::server::problems::Problems;
 use crate::server::status::query::StatusQuery;
-use crate::server::status::{Page, Paging, Query, tunnel_key};
+use crate::server::status::report::AdminPage;
+use crate::server::status::{Paging, Query, tunnel_key};
 use crate::server::traffic;
 use http::Method;
 
 /// The method, path and parser of each route. GET includes HEAD, `*` matches the rest of a path, and
 /// `{}` matches one segment. Tenants can use only the routes that `scopes.rs` lists.
 const ROUTES: &[(&str, &str, Parser)] = &[
-    ("GET", "/", |_| Ok(Route::Page(Page::Home))),
-    ("GET", "/page.js", |_| Ok(Route::Page(Page::Script))),
-    ("GET", "/page.css", |_| Ok(Route::Page(Page::Style))),
-    ("GET", "/openapi.json", |_| Ok(Route::Page(Page::Description))),
+    ("GET", "/", |_| Ok(Route::Page(AdminPage::Home))),
+    ("GET", "/page.js", |_| Ok(Route::Page(AdminPage::Script))),
+    ("GET", "/page.css", |_| Ok(Route::Page(AdminPage::Style))),
+    ("GET", "/openapi.json", |_| Ok(Route::Page(AdminPage::Description))),
     ("GET", "/health", |_| Ok(Route::Health)),
     ("GET", "/ready", |_| Ok(Route::Ready)),
     ("GET", "/whoami", |_| Ok(Route::WhoAmI)),
@@ -102,7 +103,7 @@ type Parser = fn(&Target<'_>) -> Result<Route, Reason>;
 pub(super) enum Route {
     Health,
     Ready,
-    Page(Page<'static>),
+    Page(AdminPage<'static>),
     /// Describe the caller.
     WhoAmI,
     /// Pass the request to the control plane.
@@ -372,7 +373,7 @@ mod tests {
         Ok(match route? {
             Route::Health => Parsed::Health,
             Route::Ready => Parsed::Ready,
-            Route::Page(Page::Home) => Parsed::Home,
+            Route::Page(AdminPage::Home) => Parsed::Home,
             Route::Run(Operation::Query(Job::Status(status), node)) => {
                 if let Query::Revoke(revocation) = status.query {
                     Parsed::Revoke(revocation, status.issuers.is_some())

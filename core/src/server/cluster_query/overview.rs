@@ -4,7 +4,8 @@ use super::{ClusterQuery, Context, Parameters, Refusal};
 use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
 use crate::server::node::Node;
-use crate::server::status::{NodeRow, Paging};
+use crate::server::status::Paging;
+use crate::server::status::entries::NodeEntry;
 use crate::server::worker::Worker;
 use serde::{Deserialize, Serialize};
 
@@ -122,7 +123,7 @@ impl ClusterQuery for Overview {
         let total = members.len();
         // Nodes that left are kept for a day, and must not displace the others.
         members.sort_by_key(|member| member.state == State::Left);
-        let row = |member: NodeRow| Row {
+        let row = |member: NodeEntry| Row {
             health: part.remove(&member.id),
             id: member.id,
             state: member.state.name(),

@@ -4,14 +4,15 @@
 //! the workers' ejections to operators.
 
 use super::Node;
+use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
 use crate::routing::{AgentState, Ejection, Place, RouteKey, ShortKey, Upstream};
 use crate::server::directory_entry::DirectoryEntry;
-use crate::server::status::details::HealthDetails;
-use crate::server::status::{EndpointRow, NodePart, Query};
+use crate::server::status::entries::{AvoidedUpstreams, TunnelHealth};
+use crate::server::status::report::HealthMetrics;
 
 /// The local tunnels that are unavailable, and the targets that workers have ejected.
 #[derive(Default, Debug)]
@@ -81,49 +82,53 @@ impl Node {
         }
     }
 
-    /// Returns the additions to the result of `query`, of which `part` is the control plane's part.
-    pub(super) fn health_details(&self, query: &Query, part: &NodePart) -> Option<HealthDetails> {
-        let (now, health) = (self.clock.now(), &self.health);
-        let mut details = HealthDetails { ejections: health.ejections, ..HealthDetails::default() };
-        if let NodePart::Endpoints(list) = part {
-            list.items.iter().for_each(|row| self.add_places(row, &mut details));
-        } else if let NodePart::Endpoint(Some(report)) = part {
-            self.add_places(&report.row, &mut details);
-        } else if matches!(query, Query::Metrics | Query::Tunnels(_)) {
-            let id = |place: Place| match place {
-                Place::Tunnel { worker, conn } => Some((worker, conn.number())),
-                Place::Node(_) => None,
-            };
-            let states = health.unavailable.iter();
-            details.states.extend(states.filter_map(|(place, state)| Some((id(*place)?, *state))));
-            let ejected = health.ejected.iter().filter(|(_, until)| now < **until);
-            details.ejected = ejected.clone().count();
-            details.ejected_tunnels.extend(ejected.filter_map(|((_, place), _)| id(*place)));
-        } else {
-            return None;
+    pub(super) fn health_metrics(&self) -> HealthMetrics {
+        let count =
+            |wanted| self.health.unavailable.values().filter(|state| **state == wanted).count();
+        HealthMetrics {
+            paused: count(AgentState::Paused),
+            unhealthy: count(AgentState::Unhealthy),
+            ejected: self.ejected_targets().count(),
+            ejections: self.health.ejections,
         }
-        Some(details)
     }
 
-    /// Counts the unavailable and the ejected upstreams of a row's endpoint at each node.
-    fn add_places(&self, row: &EndpointRow, details: &mut HealthDetails) {
-        let endpoint = &RouteKey::decode(row.endpoint.clone());
-        let (now, available) = (self.clock.now(), self.routes.availability(endpoint));
-        for upstream @ &Upstream { place, weight } in self.routes.upstreams(endpoint) {
-            let tunnels = available.tunnels(*upstream);
-            let until = self.health.ejected.get(&(endpoint.clone(), place));
-            let ejected = if until.is_some_and(|until| now < *until) { tunnels } else { 0 };
-            let node = match place {
-                _ if tunnels == weight && ejected == 0 => None,
-                Place::Tunnel { .. } => Some(&self.settings.node_id),
-                Place::Node(boot) => self.peer(boot).map(|peer| &peer.id),
-            };
-            if let Some(node) = node {
-                let places = details.places.entry(row.endpoint.clone()).or_default();
-                let counts = places.entry(node.clone()).or_default();
-                counts.unavailable += u64::from(weight - tunnels);
-                counts.ejected += u64::from(ejected);
+    /// Returns the health of this node's unhealthy and ejected tunnels, by tunnel ID.
+    pub(super) fn tunnel_health(&self) -> BTreeMap<(WorkerId, u64), TunnelHealth> {
+        let mut tunnels: BTreeMap<_, TunnelHealth> = BTreeMap::new();
+        for (target, state) in &self.health.unavailable {
+            if let Place::Tunnel { worker, conn } = *target
+                && *state == AgentState::Unhealthy
+            {
+                tunnels.entry((worker, conn.number())).or_default().unhealthy = true;
             }
+        }
+        for target in self.ejected_targets() {
+            if let Place::Tunnel { worker, conn } = target {
+                tunnels.entry((worker, conn.number())).or_default().ejected = true;
+            }
+        }
+        tunnels
+    }
+
+    /// Iterates over the ejected targets. Another node occurs once for each endpoint.
+    fn ejected_targets(&self) -> impl Iterator<Item = Place> {
+        let current = self.health.ejected.iter().filter(|(_, until)| self.clock.now() < **until);
+        current.map(|((_, target), _)| *target)
+    }
+
+    /// Counts the unavailable and the ejected tunnels behind one upstream of `endpoint`.
+    pub(super) fn avoided_upstreams(
+        &self,
+        endpoint: &RouteKey,
+        upstream: Upstream,
+    ) -> AvoidedUpstreams {
+        let available = self.routes.availability(endpoint).tunnels(upstream);
+        let until = self.health.ejected.get(&(endpoint.clone(), upstream.place));
+        let is_ejected = until.is_some_and(|until| self.clock.now() < *until);
+        AvoidedUpstreams {
+            unavailable: u64::from(upstream.weight - available),
+            ejected: if is_ejected { available.into() } else { 0 },
         }
     }
 

@@ -9,10 +9,12 @@ use crate::cluster::management::Registry;
 use crate::proxy::traffic::{Counts, Store};
 use crate::routing::{Peer, PeerHealth, Place, RouteKey, TenantFilter};
 use crate::server::cluster_query::overview::Health;
-use crate::server::status::details::Details;
+use crate::server::status::entries::{
+    AvoidedUpstreams, EndpointDetail, EndpointEntry, NodeEntry, TargetEntry,
+};
+use crate::server::status::report::{ControlPlaneData, ControlPlaneMetrics};
 use crate::server::status::{
-    EndpointReport, EndpointRow, GossipNumbers, Listing, NODES_NAMED, NodePart, NodeRow, Numbers,
-    PLACES_SHOWN, Paging, PlaceRow, Query, listing,
+    GossipNumbers, Listing, NODES_NAMED, Numbers, PLACES_SHOWN, Paging, Query, listing,
 };
 
 impl Node {
@@ -27,34 +29,38 @@ impl Node {
         &self,
         query: &Query,
         tenant: TenantFilter<'_>,
-    ) -> (NodePart, u16) {
+    ) -> (ControlPlaneData, u16) {
         let part = match query {
-            Query::Metrics => NodePart::Numbers(Box::new(self.numbers())),
-            Query::Gossip => NodePart::Gossip(Box::new(self.numbers())),
-            Query::Nodes(paging) => NodePart::Nodes(self.nodes(paging)),
-            Query::Endpoints(paging) => NodePart::Endpoints(self.endpoints(paging, tenant)),
+            Query::Metrics => {
+                ControlPlaneData::Metrics(Box::new(self.numbers()), Some(Box::new(self.metrics())))
+            }
+            Query::Gossip => ControlPlaneData::Gossip(Box::new(self.numbers())),
+            Query::Nodes(paging) => ControlPlaneData::Nodes(self.nodes(paging)),
+            Query::Endpoints(paging) => ControlPlaneData::Endpoints(self.endpoints(paging, tenant)),
             Query::Endpoint(id) => {
                 let mut keys = [RouteKey::decode(id.clone())].into_iter().chain(RouteKey::all(id));
-                NodePart::Endpoint(keys.find_map(|key| self.endpoint(&key)))
+                ControlPlaneData::Endpoint(keys.find_map(|key| self.endpoint(&key)))
             }
-            Query::Revocations(paging) => NodePart::Revocations(self.revocations.list.page(paging)),
-            Query::Tunnels(_) | Query::Revoke(_) => NodePart::Nothing,
+            Query::Revocations(paging) => {
+                ControlPlaneData::Revocations(self.revocations.list.page(paging))
+            }
+            Query::Tunnels(_) => ControlPlaneData::Tunnels(self.tunnel_health()),
+            Query::Revoke(_) => ControlPlaneData::Nothing,
         };
         (part, if query.concerns_workers() { self.workers } else { 0 })
     }
 
-    /// Returns the additions to the result of `query`, of which `part` is the control plane's part.
-    pub(in crate::server) fn status_details(&self, query: &Query, part: &NodePart) -> Details {
-        Details {
+    fn metrics(&self) -> ControlPlaneMetrics {
+        ControlPlaneMetrics {
             revocations: self.revocations.list.len(),
             storage_failing: self.records.is_failing(),
             clock_skew: self.clocks().own_skew(),
             isolated: !self.join_failures().is_empty(),
             renew_by: self.renew_by.clone(),
             acme: self.acme.report.clone(),
-            health: self.health_details(query, part).unwrap_or_default(),
-            traffic: if *query == Query::Metrics { self.endpoint_metrics() } else { Vec::new() },
-            ..Details::default()
+            health: self.health_metrics(),
+            fixed_ports: Vec::new(),
+            traffic: self.endpoint_metrics(),
         }
     }
 
@@ -121,7 +127,7 @@ impl Node {
         own.map_or(self.routes.len(), crate::cluster::gossip::directory::Replica::endpoints)
     }
 
-    pub(in crate::server) fn nodes(&self, paging: &Paging) -> Listing<NodeRow> {
+    pub(in crate::server) fn nodes(&self, paging: &Paging) -> Listing<NodeEntry> {
         let me = self.settings.node_id.as_str();
         let others = self.gossip().into_iter().flat_map(crate::cluster::gossip::Machine::views);
         let others = others.map(|view| (view.member.id.as_str(), Some(view)));
@@ -137,10 +143,10 @@ impl Node {
         listing(total, rows, paging.limit, |row| row.id.clone())
     }
 
-    fn local_row(&self) -> NodeRow {
+    fn local_row(&self) -> NodeEntry {
         let me = self.gossip().map(crate::cluster::gossip::Machine::me);
         let draining = !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving);
-        NodeRow {
+        NodeEntry {
             id: self.settings.node_id.clone(),
             boot: self.settings.boot,
             state: if draining { State::Leaving } else { State::Alive },
@@ -154,11 +160,11 @@ impl Node {
         }
     }
 
-    fn peer_row(&self, view: View<'_>) -> NodeRow {
+    fn peer_row(&self, view: View<'_>) -> NodeEntry {
         let View { member, since, rtt } = view;
         let program = member.notes.iter().find(|(key, _)| *key == NOTE_PROGRAM);
         let directory = self.gossip().and_then(|gossip| gossip.directory(member.boot));
-        NodeRow {
+        NodeEntry {
             id: member.id.as_str().into(),
             boot: member.boot,
             state: member.state,
@@ -178,10 +184,10 @@ impl Node {
         if tenant.is_all() { self.routes.len() } else { selected.count() }
     }
 
-    fn endpoints(&self, paging: &Paging, tenant: TenantFilter<'_>) -> Listing<EndpointRow> {
+    fn endpoints(&self, paging: &Paging, tenant: TenantFilter<'_>) -> Listing<EndpointEntry> {
         let after = paging.after.as_deref().and_then(|after| after.parse().ok());
         let row = |key| self.row(key).0;
-        let cursor = |row: &EndpointRow| row.endpoint.to_string();
+        let cursor = |row: &EndpointEntry| row.endpoint.encode().to_string();
         if tenant.is_all() {
             let rows = self.routes.entries_after(after.as_ref()).map(|(key, _)| row(key));
             return listing(self.routes.len(), rows, paging.limit, cursor);
@@ -194,11 +200,11 @@ impl Node {
         listing(own.len(), behind.map(row), paging.limit, cursor)
     }
 
-    fn endpoint(&self, endpoint: &RouteKey) -> Option<EndpointReport> {
+    fn endpoint(&self, endpoint: &RouteKey) -> Option<EndpointDetail> {
         self.routes.upstreams(endpoint).first()?;
-        let (row, mut places) = self.row(endpoint);
-        places.truncate(PLACES_SHOWN);
-        Some(EndpointReport { row, places })
+        let (summary, mut targets) = self.row(endpoint);
+        targets.truncate(PLACES_SHOWN);
+        Some(EndpointDetail { summary, targets, fixed_ports: Vec::new() })
     }
 
     /// Returns the URLs at which clients reach an endpoint, as its agents receive them.
@@ -208,35 +214,49 @@ impl Node {
 
     /// Summarizes the nodes that serve an endpoint: this node first, then the others sorted by
     /// name.
-    pub(in crate::server) fn row(&self, endpoint: &RouteKey) -> (EndpointRow, Vec<PlaceRow>) {
-        let mut places: Vec<PlaceRow> = Vec::new();
-        let mut here = 0;
+    pub(in crate::server) fn row(&self, endpoint: &RouteKey) -> (EndpointEntry, Vec<TargetEntry>) {
+        let mut targets = Vec::new();
+        let mut local = TargetEntry {
+            node: self.settings.node_id.clone(),
+            health: PeerHealth::Alive,
+            this: true,
+            upstreams: 0,
+            avoided: AvoidedUpstreams::default(),
+        };
+        let mut total_avoided = AvoidedUpstreams::default();
         for upstream in self.routes.upstreams(endpoint) {
+            let upstreams = u64::from(upstream.weight);
+            let avoided = self.avoided_upstreams(endpoint, *upstream);
             match upstream.place {
-                Place::Tunnel { .. } => here += u64::from(upstream.weight),
+                Place::Tunnel { .. } => {
+                    local.upstreams += upstreams;
+                    local.avoided += avoided;
+                }
                 Place::Node(boot) => {
                     // Skip a node that is no longer a peer: its routes are about to be removed.
-                    places.extend(self.peer(boot).map(|peer| PlaceRow {
+                    let Some(peer) = self.peer(boot) else { continue };
+                    targets.push(TargetEntry {
                         node: peer.id.clone(),
-                        standing: peer.standing,
+                        health: peer.standing,
                         this: false,
-                        upstreams: u64::from(upstream.weight),
-                    }));
+                        upstreams,
+                        avoided,
+                    });
                 }
             }
+            total_avoided += avoided;
         }
-        places.sort_unstable_by(|a, b| a.node.cmp(&b.node));
-        if here > 0 {
-            let node = self.settings.node_id.clone();
-            let standing = PeerHealth::Alive;
-            places.insert(0, PlaceRow { node, standing, this: true, upstreams: here });
+        targets.sort_unstable_by(|a, b| a.node.cmp(&b.node));
+        if local.upstreams > 0 {
+            targets.insert(0, local);
         }
-        let row = EndpointRow {
-            endpoint: endpoint.encode().into_owned(),
-            upstreams: places.iter().map(|place| place.upstreams).sum(),
-            nodes: places.iter().take(NODES_NAMED).map(|place| place.node.clone()).collect(),
-            nodes_total: places.len(),
+        let summary = EndpointEntry {
+            endpoint: endpoint.clone(),
+            upstreams: targets.iter().map(|target| target.upstreams).sum(),
+            avoided: total_avoided,
+            nodes: targets.iter().take(NODES_NAMED).map(|target| target.node.clone()).collect(),
+            nodes_total: targets.len(),
         };
-        (row, places)
+        (summary, targets)
     }
 }

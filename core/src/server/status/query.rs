@@ -1,10 +1,8 @@
-//! Collects the parts of a [`Query`], and merges them into its [`Report`].
+//! Collects the parts of a [`Query`], and merges them into its [`StatusReport`].
 
-use super::details::Details;
-use super::{
-    About, Format, Listing, Metrics, NodePart, NodeRow, Query, Report, TunnelRow, WorkerPart,
-    listing,
-};
+use super::entries::{NodeEntry, TunnelEntry};
+use super::report::{ControlPlaneData, StatusReport, WorkerData};
+use super::{About, Format, Listing, Metrics, Query, listing};
 use crate::access::auth::RevokedName;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
@@ -27,10 +25,9 @@ pub struct StatusQuery {
     pub(in crate::server) format: Format,
     /// For a revocation that names no issuer: the issuers of the tunnels that it would close.
     pub(in crate::server) issuers: Option<BTreeSet<RevokedName>>,
-    pub(crate) workers: BTreeMap<WorkerId, WorkerPart>,
+    pub(crate) workers: BTreeMap<WorkerId, WorkerData>,
     /// The control plane's part, and the number of worker parts to expect.
-    pub(crate) node: Option<(NodePart, u16)>,
-    details: Details,
+    pub(crate) node: Option<(ControlPlaneData, u16)>,
     /// Whether the query names an endpoint outside its tenant filter.
     is_foreign: bool,
 }
@@ -42,16 +39,14 @@ pub(crate) type Tallies = BTreeMap<WorkerId, Tally>;
 impl StatusQuery {
     /// Creates a query without parts.
     pub fn new(query: Query) -> Self {
-        let (tenant, issuers, workers, node, details, is_foreign) = Default::default();
         Self {
             query,
-            tenant,
+            tenant: None,
             format: Format::Prometheus,
-            issuers,
-            workers,
-            node,
-            details,
-            is_foreign,
+            issuers: None,
+            workers: BTreeMap::new(),
+            node: None,
+            is_foreign: false,
         }
     }
 
@@ -67,9 +62,7 @@ impl StatusQuery {
         let filter = TenantFilter::parse(self.tenant.as_deref(), node.registry());
         let is_selected = |id: &EndpointId| filter.includes(&RouteKey::decode(id.clone()).id);
         self.is_foreign = matches!(&self.query, Query::Endpoint(id) if !is_selected(id));
-        let (part, workers) = node.status_part(&self.query, filter);
-        self.details = node.status_details(&self.query, &part);
-        self.node = Some((part, workers));
+        self.node = Some(node.status_part(&self.query, filter));
     }
 
     /// Adds another worker's part.
@@ -102,36 +95,46 @@ impl StatusQuery {
         let silent = self.silent().unwrap_or(0);
         let Some((node, workers)) = self.node else { return Response::Error(Reason::NodeTimeout) };
         let report = match (node, self.query) {
-            (NodePart::Numbers(numbers), _) => {
+            (ControlPlaneData::Metrics(numbers, control_plane), _) => {
                 let tally = sum(self.workers, tallies);
                 let metrics = Metrics { about, tally, workers, silent, numbers: *numbers };
-                Report::Metrics(Box::new(metrics), self.format)
+                StatusReport::Metrics(Box::new(metrics), control_plane, self.format)
             }
-            (NodePart::Nodes(mut nodes), _) => {
+            (ControlPlaneData::Nodes(mut nodes), _) => {
                 count_links(&mut nodes.items, self.workers);
-                Report::Nodes(Listing { silent, ..nodes })
+                StatusReport::Nodes(Listing { silent, ..nodes })
             }
-            (NodePart::Endpoints(endpoints), _) => Report::Endpoints(endpoints),
-            (NodePart::Endpoint(Some(report)), _) => Report::Endpoint(report),
-            (NodePart::Endpoint(None), _) => return Response::Error(Reason::NotFound),
-            (NodePart::Gossip(numbers), _) => Report::Gossip(numbers),
-            (NodePart::Revocations(list), _) => Report::Revocations(list),
-            (NodePart::Nothing, Query::Tunnels(paging)) => {
-                Report::Tunnels(tunnels(self.workers, paging.limit, silent))
+            (ControlPlaneData::Endpoints(endpoints), _) => StatusReport::Endpoints(endpoints),
+            (ControlPlaneData::Endpoint(Some(report)), _) => StatusReport::Endpoint(report),
+            (ControlPlaneData::Endpoint(None), _) => return Response::Error(Reason::NotFound),
+            (ControlPlaneData::Gossip(numbers), _) => StatusReport::Gossip(numbers),
+            (ControlPlaneData::Revocations(list), _) => StatusReport::Revocations(list),
+            (ControlPlaneData::Tunnels(health), Query::Tunnels(paging)) => {
+                let mut list = tunnels(self.workers, paging.limit, silent);
+                for tunnel in &mut list.items {
+                    tunnel.health = health.get(&tunnel.id).copied().unwrap_or_default();
+                }
+                StatusReport::Tunnels(list)
             }
-            (NodePart::Nothing, Query::Revoke(revocation)) => {
-                Report::Revoked(revocation, tunnels(self.workers, 0, silent).total)
+            // The released control plane does not report the health of tunnels.
+            (ControlPlaneData::Nothing, Query::Tunnels(paging)) => {
+                StatusReport::Tunnels(tunnels(self.workers, paging.limit, silent))
             }
-            (NodePart::Nothing, _) => return Response::Error(Reason::Internal),
+            (ControlPlaneData::Nothing, Query::Revoke(revocation)) => {
+                StatusReport::Revoked(revocation, tunnels(self.workers, 0, silent).total, None)
+            }
+            (ControlPlaneData::Tunnels(_) | ControlPlaneData::Nothing, _) => {
+                return Response::Error(Reason::Internal);
+            }
         };
-        Response::Report(Box::new((report, self.details)))
+        Response::Report(Box::new(report))
     }
 }
 
 /// Updates `tallies` with the workers' counters, and returns their sum.
-fn sum(parts: BTreeMap<WorkerId, WorkerPart>, tallies: &mut Tallies) -> Tally {
+fn sum(parts: BTreeMap<WorkerId, WorkerData>, tallies: &mut Tallies) -> Tally {
     for (worker, part) in parts {
-        if let WorkerPart::Tally(tally) = part {
+        if let WorkerData::Tally(tally) = part {
             tallies.insert(worker, *tally);
         }
     }
@@ -143,10 +146,10 @@ fn sum(parts: BTreeMap<WorkerId, WorkerPart>, tallies: &mut Tallies) -> Tally {
 }
 
 /// Sums the link states of all workers for each node.
-fn count_links(nodes: &mut [NodeRow], parts: BTreeMap<WorkerId, WorkerPart>) {
+fn count_links(nodes: &mut [NodeEntry], parts: BTreeMap<WorkerId, WorkerData>) {
     let mut counts = BTreeMap::new();
     for part in parts.into_values() {
-        let WorkerPart::Links(links) = part else { continue };
+        let WorkerData::Links(links) = part else { continue };
         for (boot, state) in links {
             let [up, dialing, avoided] = counts.entry(boot).or_insert([0_u16; 3]);
             let count = match state {
@@ -163,16 +166,21 @@ fn count_links(nodes: &mut [NodeRow], parts: BTreeMap<WorkerId, WorkerPart>) {
 }
 
 /// Merges the tunnels of all workers into one page.
-fn tunnels(parts: BTreeMap<WorkerId, WorkerPart>, limit: usize, silent: u16) -> Listing<TunnelRow> {
+fn tunnels(
+    parts: BTreeMap<WorkerId, WorkerData>,
+    limit: usize,
+    silent: u16,
+) -> Listing<TunnelEntry> {
     let mut all = Vec::new();
     let mut total = 0;
     for part in parts.into_values() {
-        if let WorkerPart::Tunnels(rows, count) = part {
+        if let WorkerData::Tunnels(rows, count) = part {
             all.extend(rows);
             total += count;
         }
     }
     all.sort_unstable_by(|a, b| (&a.endpoint, a.id).cmp(&(&b.endpoint, b.id)));
-    let cursor = |row: &TunnelRow| format!("{}:{}:{}", row.endpoint, row.id.0.0, row.id.1);
+    let cursor =
+        |row: &TunnelEntry| format!("{}:{}:{}", row.endpoint.encode(), row.id.0.0, row.id.1);
     Listing { silent, ..listing(total, all.into_iter(), limit, cursor) }
 }

@@ -30,7 +30,8 @@ use crate::server::admit::{Admission, Admitted};
 use crate::server::check::Decision;
 use crate::server::connection::{Action, Connection, Inactivity, Role, Step};
 use crate::server::message::{CallId, Declaration};
-use crate::server::status::{ShortcutKind, TunnelRow};
+use crate::server::status::ShortcutKind;
+use crate::server::status::entries::{TunnelEntry, TunnelHealth};
 
 /// The server side of an agent's connection.
 #[derive(Debug)]
@@ -204,16 +205,17 @@ impl AgentConnection {
 
     /// Returns the tunnel's entry for the status API, if the tunnel is open and has completed its
     /// hello.
-    pub(in crate::server) fn row(&self, id: (WorkerId, u64), now: Instant) -> Option<TunnelRow> {
+    pub(in crate::server) fn row(&self, id: (WorkerId, u64), now: Instant) -> Option<TunnelEntry> {
         let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &self.registration) else {
             return None;
         };
-        Some(TunnelRow {
-            endpoint: registration.key.encode().into_owned(),
+        Some(TunnelEntry {
+            endpoint: registration.key.clone(),
             id,
             peer: self.peer,
             subject: registration.subject().into(),
             paused: registration.paused,
+            health: TunnelHealth::default(),
             shortcut: registration.holder.map(|_| self.kind),
             agent: registration.agent.clone()?,
             age: now - registration.since,

@@ -7,12 +7,14 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::proxy::answer::{self, Reply};
-use crate::routing::{RouteKey, TenantFilter};
+use crate::routing::{Protocol, RouteKey, TenantFilter};
 use crate::server::admin::{Asker, Request, Response};
 use crate::server::check::Decision;
 use crate::server::cluster_query::Context;
 use crate::server::message::ToNode;
-use crate::server::status::{Paging, Query, ShortcutKind, TunnelRow, WorkerPart, tunnel_key};
+use crate::server::status::entries::TunnelEntry;
+use crate::server::status::report::{StatusReport, WorkerData};
+use crate::server::status::{Paging, Query, ShortcutKind, tunnel_key};
 use core::cmp::Ordering;
 use core::net::Ipv4Addr;
 use core::ops::Bound;
@@ -31,13 +33,27 @@ impl Worker {
     pub(super) fn finish_admin_request(&mut self, ask: AskId, mut response: Response) {
         let Some(open) = self.admin_requests.close(ask) else { return };
         if let Response::Report(report) = &mut response {
-            report.1.fixed_ports.clone_from(&self.options.fixed_ports);
-            // A port can be bound to an internal address.
-            for (address, _) in report.1.fixed_ports.iter_mut().filter(|_| open.tenant.is_some()) {
-                address.set_ip(Ipv4Addr::UNSPECIFIED.into());
-            }
+            self.add_fixed_ports(report, open.tenant.is_some());
         }
         self.deliver_reply(open.asker, self.renderer.response(&self.settings.node_id, &response));
+    }
+
+    /// Adds the node's fixed ports to the reports that list them.
+    fn add_fixed_ports(&self, report: &mut StatusReport, is_for_tenant: bool) {
+        for (mut address, id) in self.options.fixed_ports.iter().cloned() {
+            if is_for_tenant {
+                // A port can be bound to an internal address.
+                address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+            }
+            if let StatusReport::Metrics(_, Some(metrics), _) = report {
+                metrics.fixed_ports.push((address, id));
+            } else if let StatusReport::Endpoint(detail) = report
+                && detail.summary.endpoint.protocol == Protocol::Tcp
+                && detail.summary.endpoint.id == id
+            {
+                detail.fixed_ports.push(address);
+            }
+        }
     }
 
     pub(super) fn deliver_reply(&mut self, (conn, serial): Asker, reply: Reply) {
@@ -75,16 +91,16 @@ impl Worker {
         &self,
         query: &Query,
         tenant: TenantFilter<'_>,
-    ) -> (WorkerId, WorkerPart) {
+    ) -> (WorkerId, WorkerData) {
         let part = match query {
-            Query::Metrics => WorkerPart::Tally(Box::new(self.tally())),
-            Query::Nodes(_) => WorkerPart::Links(self.link_states()),
+            Query::Metrics => WorkerData::Tally(Box::new(self.tally())),
+            Query::Nodes(_) => WorkerData::Links(self.link_states()),
             Query::Tunnels(paging) => self.tunnels(paging, tenant),
             Query::Revoke(revocation) => {
-                WorkerPart::Tunnels(Vec::new(), self.count_revoked_tunnels(revocation))
+                WorkerData::Tunnels(Vec::new(), self.count_revoked_tunnels(revocation))
             }
             Query::Endpoints(_) | Query::Endpoint(_) | Query::Gossip | Query::Revocations(_) => {
-                WorkerPart::Nothing
+                WorkerData::Nothing
             }
         };
         (self.id, part)
@@ -92,7 +108,7 @@ impl Worker {
 
     /// Returns this worker's candidates for a page of the tunnel list: its first tunnels that sort
     /// after the page cursor.
-    fn tunnels(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerPart {
+    fn tunnels(&self, paging: &Paging, tenant: TenantFilter<'_>) -> WorkerData {
         let after = paging.after.as_deref().and_then(tunnel_key);
         let from = after.map_or(Bound::Unbounded, |(endpoint, worker, number)| {
             match self.id.cmp(&worker) {
@@ -105,7 +121,7 @@ impl Worker {
         let row = |conn| self.conns.agent(conn)?.row((self.id, conn.number()), now);
         // The peer of a spliced shortcut is another node, whose address a tenant must not see.
         let is_shown =
-            |row: &TunnelRow| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);
+            |row: &TunnelEntry| tenant.is_all() || row.shortcut != Some(ShortcutKind::Spliced);
         let rows = |from: Bound<(RouteKey, u64)>| {
             let behind = self.serving.range((from, Bound::Unbounded));
             let selected = behind.filter(|((key, _), _)| tenant.includes(&key.id));
@@ -113,6 +129,6 @@ impl Worker {
         };
         let total =
             if tenant.is_all() { self.serving.len() } else { rows(Bound::Unbounded).count() };
-        WorkerPart::Tunnels(rows(from).take(paging.limit.saturating_add(1)).collect(), total)
+        WorkerData::Tunnels(rows(from).take(paging.limit.saturating_add(1)).collect(), total)
     }
 }

@@ -87,7 +87,7 @@ impl Worker {
             }
             Check::Api(serial, request) => self.start_admin_request((conn, Some(serial)), *request),
             Check::Page(serial, page) => {
-                self.deliver_reply((conn, Some(serial)), self.renderer.page(page, None));
+                self.deliver_reply((conn, Some(serial)), self.renderer.page(page));
             }
             Check::Session(serial, presented) => {
                 self.authorize(|it, cx| it.check_session(cx, (conn, serial), &presented));

@@ -166,7 +166,7 @@ impl Rig {
 
     /// Makes the admin port render the details of its responses, as `pico server` does.
     pub fn with_details(self) -> Self {
-        self.reassembled(|node| node.render = Renderer::Detailed(pico_shell::admin::render))
+        self.reassembled(|node| node.render = Renderer::Detailed(pico_io::admin::render))
     }
 
     pub fn with_history(self) -> Self {

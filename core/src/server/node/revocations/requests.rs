@@ -15,8 +15,8 @@ use crate::proxy::answer;
 use crate::server::admin::{Request, Response};
 use crate::server::node::Node;
 use crate::server::node::confirmations::Outcome;
-use crate::server::status::details::{Details, Receipt};
-use crate::server::status::{Paging, Report, listing};
+use crate::server::status::report::{Receipt, StatusReport};
+use crate::server::status::{Paging, listing};
 
 /// An operator's change to the revocations.
 #[derive(Clone, Debug)]
@@ -108,6 +108,7 @@ impl Node {
         let is_isolated = !self.join_failures().is_empty();
         let mut receipt = Receipt {
             added: None,
+            revocations: list.len(),
             stored: self.records.has_storage(),
             open_ports: [Port::Upstream, Port::Proxy].into(),
             older_nodes: older().count(),
@@ -155,17 +156,14 @@ impl Node {
                     receipt.open_ports.retain(|port| *port != Port::Proxy);
                 }
                 receipt.added = Some(revocation.clone());
-                Report::Revoked(revocation, tunnels)
+                StatusReport::Revoked(revocation, tunnels, Some(receipt))
             }
-            Requested::Remove(all) => Report::Revocations(listing(
-                all.len(),
-                all.into_iter(),
-                Paging::MOST,
-                Revocation::key,
-            )),
+            Requested::Remove(all) => {
+                let removed = listing(all.len(), all.into_iter(), Paging::MOST, Revocation::key);
+                StatusReport::Removed(removed, receipt)
+            }
         };
-        let (revocations, receipt) = (list.len(), Some(receipt));
-        Response::Report(Box::new((report, Details { revocations, receipt, ..Details::default() })))
+        Response::Report(Box::new(report))
     }
 }
 
@@ -185,8 +183,8 @@ impl Revocations {
                     return Err(refusal(Reason::Overloaded, FULL));
                 } else if disconnects {
                     // Closing tunnels has no lasting effect.
-                    let report = Report::Revoked(revocation, tunnels);
-                    return Err(Response::Report(Box::new((report, Details::default()))));
+                    let report = StatusReport::Revoked(revocation, tunnels, None);
+                    return Err(Response::Report(Box::new(report)));
                 }
                 Ok(Requested::Add(revocation, tunnels))
             }
