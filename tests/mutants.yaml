@@ -1624,7 +1624,7 @@
 - name: revocation-only-suspends
   file: core/src/protocols/resume/mod.rs
   find: "|| REFUSALS.contains(&reason)"
-  replace: "|| reason == GONE"
+  replace: "|| ResumeReason::Gone.matches(reason)"
   killed-by: { tests: [ws::resumption] }
 - name: pings-count-as-activity
   file: core/src/protocols/resume/record.rs
@@ -1658,8 +1658,8 @@
   killed-by: { tests: [ws::forward] }
 - name: short-timeout-ends-a-handover
   file: core/src/protocols/resume/machine.rs
-  find: "&& reason == MOVED"
-  replace: "&& reason != MOVED"
+  find: "&& ResumeReason::Moved.matches(reason)"
+  replace: "&& !ResumeReason::Moved.matches(reason)"
   killed-by: { tests: [ws::forward] }
 - name: draining-node-moves-a-pinned-connection
   file: core/src/protocols/resume/record.rs

@@ -1,6 +1,6 @@
 //! Items for Pico's own crates. They are not part of the stable API and can change in any release.
 
-pub use crate::access::auth::principal::{Principal, Role};
+pub use crate::access::auth::principal::{Principal, Role, TokenError};
 pub use crate::basics::backoff::Backoff;
 
 /// The ACME client.
@@ -197,7 +197,7 @@ pub mod status {
 /// The two ends of a resumable TCP connection.
 pub mod resume {
     pub use crate::protocols::resume::{
-        Action, Budget, End, Machine, Role, TIMEOUT, WINDOW_MIN_BYTES,
+        Action, Budget, End, Machine, ResumeReason, Role, TIMEOUT, WINDOW_MIN_BYTES,
     };
 }
 

@@ -1,7 +1,7 @@
 //! The released message type of a node, and its conversion to and from [`Message`].
 
 use super::quotas::{Ruling, Usage};
-use crate::access::auth::principal::Principal;
+use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Grant, Revocation, Token};
 use crate::access::endpoints::EndpointRules;
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
@@ -231,7 +231,10 @@ macro_rules! conversions {
                         Message::Verifier(message)
                     }
                     (Address::Worker(_), Self::Verified { port, token, found }) => {
-                        let found = found.map(|it| Principal::from_grant(port, (*it).clone()).into());
+                        let found = match found {
+                            Ok(grant) => Ok(Principal::from_grant(port, (*grant).clone()).into()),
+                            Err(reason) => Err(TokenError::from_released(port, reason)),
+                        };
                         Message::Worker(ToWorker::Verified { port, token, found })
                     }
                     (Address::Node, Self::Usage(usage)) => {
@@ -268,7 +271,11 @@ macro_rules! conversions {
                         Self::Verify { worker, port, token, again }
                     }
                     Message::Worker(ToWorker::Verified { port, token, found }) => {
-                        Self::Verified { port, token, found: found.map(|it| it.to_grant().into()) }
+                        let found = match found {
+                            Ok(holder) => Ok(holder.to_grant().into()),
+                            Err(error) => Err(error.to_released()),
+                        };
+                        Self::Verified { port, token, found }
                     }
                     _ => return None,
                 })

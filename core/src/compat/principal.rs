@@ -1,9 +1,10 @@
 //! The released form of a [`Principal`]: a [`Grant`] that encodes the role in reserved names, and
 //! plain names as the last pattern `*`.
 
-use crate::access::auth::principal::{Principal, Role};
+use crate::access::auth::principal::{Principal, Role, TokenError};
 use crate::access::auth::{CREDENTIAL_ISSUER, EndpointPattern, Grant};
 use crate::basics::port::Port;
+use crate::basics::reason::Reason;
 
 impl Grant {
     /// Returns whether the token is a tenant's credential. Its name is then that of the tenant.
@@ -39,6 +40,25 @@ impl Principal {
     }
 }
 
+impl TokenError {
+    /// Converts the error that a verifier has returned for `port`. On the admin port, `Closed`
+    /// represents a suspension.
+    pub(super) fn from_released(port: Port, reason: Reason) -> Self {
+        if port == Port::Admin && reason == Reason::Closed {
+            Self::TenantSuspended
+        } else {
+            Self::Other(reason)
+        }
+    }
+
+    pub(super) const fn to_released(self) -> Reason {
+        match self {
+            Self::TenantSuspended => Reason::Closed,
+            Self::Other(reason) => reason,
+        }
+    }
+}
+
 const READ_ONLY: &str = "~read-only";
 
 #[cfg(test)]
@@ -46,6 +66,13 @@ mod tests {
     use super::*;
     use crate::access::auth::RevokedName;
     use crate::cluster::management::grants::with_issuer;
+
+    #[test]
+    fn token_errors_survive_conversion() {
+        for error in [TokenError::TenantSuspended, Reason::Unauthenticated.into()] {
+            assert_eq!(TokenError::from_released(Port::Admin, error.to_released()), error);
+        }
+    }
 
     #[test]
     fn only_a_credential_that_matches_every_name_has_plain_names() {

@@ -5,7 +5,7 @@ use crate::access::auth::{Grant, RevokedName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::history::Validity;
+use crate::cluster::history::{Cause, Validity};
 use crate::cluster::management::Registry;
 use crate::routing::EndpointId;
 use blake2::{Blake2s256, Digest as _};
@@ -142,6 +142,43 @@ impl Access {
     /// Checks that the token covers `endpoint`, and fails with `Forbidden` otherwise.
     pub(super) fn to(self, endpoint: &EndpointId) -> Result<Self, Reason> {
         if self.allows(endpoint) { Ok(self) } else { Err(Reason::Forbidden) }
+    }
+}
+
+/// A change to a tenant or credential that closes a tunnel.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Withdrawal {
+    /// The tunnel's credential was deleted.
+    CredentialDeleted,
+    /// The tunnel's signed token was issued before its tenant was deleted.
+    TokenOutdated,
+    /// A new tenant owns the plain name that the tunnel serves.
+    NameTaken,
+    /// The tenant of the endpoint or of the credential was suspended.
+    TenantSuspended,
+    /// The tenant of the endpoint was deleted.
+    TenantDeleted,
+}
+
+impl Withdrawal {
+    /// Returns the reason that the agent receives.
+    pub(super) const fn to_wire(self) -> Reason {
+        match self {
+            Self::CredentialDeleted => Reason::Unauthenticated,
+            Self::TokenOutdated | Self::NameTaken => Reason::Forbidden,
+            // With `Forbidden`, the agent would blame its token, which may be valid.
+            Self::TenantSuspended | Self::TenantDeleted => Reason::Closed,
+        }
+    }
+
+    /// Returns the cause that the history records.
+    pub(super) const fn cause(self) -> Cause {
+        match self {
+            Self::CredentialDeleted => Cause::CredentialDeleted,
+            Self::TokenOutdated | Self::TenantDeleted => Cause::TenantDeleted,
+            Self::NameTaken => Cause::Forbidden,
+            Self::TenantSuspended => Cause::TenantSuspended,
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use super::access::Access;
 use super::admin::Request;
 use super::status::report::AdminPage;
 use crate::access::auth::Token;
+use crate::access::auth::principal::TokenError;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::quotas::{Claim, Limit, Owner};
 use crate::basics::prelude::*;
@@ -59,7 +60,7 @@ pub(super) enum Decision {
     /// Whether the request with this serial number, or a new tunnel, is within all limits.
     Quota(u64, Result<(), Limit>),
     /// What this token allows on this port. It applies to all requests that present the token.
-    Token((Port, Token), Result<Access, Reason>),
+    Token((Port, Token), Result<Access, TokenError>),
     /// Whether the password of the request with this serial number is correct.
     Password(u64, Result<(), Reason>),
     /// The response of the tenants' API to the request with this serial number.

@@ -6,7 +6,7 @@ use super::cluster_query::Job;
 use super::domains::{Answer, Lookup};
 use super::snapshot::Snapshot;
 use crate::access::auth::index::Update;
-use crate::access::auth::principal::Principal;
+use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Revocation, RevokedName, Token};
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
@@ -14,7 +14,6 @@ use crate::access::login::Identity;
 use crate::access::quotas::{QuotaDecision, QuotaRequest, RateKey, RateReceipt};
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::Ring;
 use crate::cluster::history::Delivery;
@@ -298,7 +297,7 @@ pub enum ToWorker {
         /// The token that was checked.
         token: Token,
         /// The token's permissions, or the reason why it was rejected.
-        found: Result<Arc<Principal>, Reason>,
+        found: Result<Arc<Principal>, TokenError>,
     },
     /// Precedes the [`ToWorker::Verified`] for an agent's token that has a valid signature, but has
     /// expired or was revoked. Holds what the token would otherwise allow.

@@ -352,7 +352,7 @@ impl Subject for Worker {
                 let found = if *valid {
                     Ok(Principal::from_grant(port, grant()).into())
                 } else {
-                    Err(Reason::Unauthenticated)
+                    Err(Reason::Unauthenticated.into())
                 };
                 Self::message(ToWorker::Verified { port, token, found })
             }),

@@ -12,7 +12,7 @@ use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revoked, RevokedName, Token};
 use pico_core::internal::management::CredentialError;
 use pico_core::internal::revocations::{CLOCK_SKEW, Index};
-use pico_core::internal::{Principal, Role};
+use pico_core::internal::{Principal, Role, TokenError};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -109,10 +109,10 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    pub(super) fn reason(&self) -> Reason {
+    pub(super) fn error(&self) -> TokenError {
         match self {
-            Self::NoKeys(_) | Self::Keys(_) => Reason::VerifierUnavailable,
-            Self::Credential(why) => why.reason(),
+            Self::NoKeys(_) | Self::Keys(_) => Reason::VerifierUnavailable.into(),
+            Self::Credential(why) => (*why).into(),
             Self::NoSuchKey
             | Self::ReservedIssuer
             | Self::Malformed
@@ -126,7 +126,7 @@ impl Refusal {
             | Self::Identifier(_)
             | Self::Unconfirmed
             | Self::Revoked(_)
-            | Self::Rule(..) => Reason::Unauthenticated,
+            | Self::Rule(..) => Reason::Unauthenticated.into(),
         }
     }
 

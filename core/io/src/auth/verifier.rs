@@ -195,7 +195,7 @@ impl Verifier {
         {
             self.write(worker, ToWorker::Lapsed(request.token.clone(), cause, Arc::new(grant)));
         }
-        let found = found.map(Arc::new).map_err(|why| why.reason());
+        let found = found.map(Arc::new).map_err(|why| why.error());
         self.write(worker, ToWorker::Verified { port, token: request.token, found });
     }
 

@@ -3,6 +3,7 @@
 use super::event::{PROCESS, REQUEST};
 use pico_core::Reason;
 use pico_core::internal::forward::{Failure, Outcome, Report};
+use pico_core::internal::resume::ResumeReason;
 use pico_core::routing::EndpointId;
 use serde::Deserialize;
 use std::net::SocketAddr;
@@ -91,7 +92,9 @@ pub fn describe(failure: &Failure, server: &str) -> String {
         }
         Failure::Reset(Reason::ConnectionLost) => format!("lost the connection to {server}"),
         Failure::Reset(reason @ Reason::ServiceReset) => reason.to_string(),
-        Failure::Reset(Reason::NotFound) => format!("the connection was reset: {GONE}"),
+        Failure::Reset(reason) if ResumeReason::Gone.matches(*reason) => {
+            format!("the connection was reset: {GONE}")
+        }
         Failure::Reset(Reason::Unauthenticated) => {
             format!("the connection was reset: {REVOKED} (unauthenticated)")
         }
@@ -124,7 +127,7 @@ pub fn name_hint(failure: &Failure, full_name: Option<&str>) -> String {
 
 /// Explains why a connection is suspended, or why an attempt to resume it has failed.
 fn describe_interruption(failure: &Failure, server: &str) -> String {
-    if *failure == Failure::Reset(Reason::Draining) {
+    if *failure == Failure::Reset(ResumeReason::Moved.to_wire()) {
         "a node is shutting down, or the connection is moving to another path".into()
     } else if matches!(failure, Failure::Reset(reason) if *reason != Reason::ConnectionLost) {
         "a node lost its connection to the agent".into()

@@ -2,6 +2,7 @@
 
 use super::Grant;
 use crate::basics::prelude::*;
+use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
 
 /// What a verified token proves: the role of its holder, and its claims.
@@ -53,5 +54,30 @@ impl Principal {
     /// Returns `TENANT/ID` if the token is a credential.
     pub(crate) fn credential_key(&self) -> Option<String> {
         Some([self.tenant()?, "/", self.grant.id.as_ref()?.split().0].concat())
+    }
+}
+
+/// The reason why the verification of a token yields no [`Principal`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum TokenError {
+    /// The token is a valid credential, but its tenant is suspended and cannot use the admin API.
+    TenantSuspended,
+    /// The token is invalid, or cannot be verified at the moment.
+    Other(Reason),
+}
+
+impl TokenError {
+    /// Returns the error code that the token's holder receives.
+    pub const fn reason(self) -> Reason {
+        match self {
+            Self::TenantSuspended => Reason::Unauthenticated,
+            Self::Other(reason) => reason,
+        }
+    }
+}
+
+impl From<Reason> for TokenError {
+    fn from(reason: Reason) -> Self {
+        Self::Other(reason)
     }
 }

@@ -8,6 +8,7 @@ use crate::agent::uplinks::Uplinks;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::note::Note;
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Secret, Ticket};
 use crate::protocols::rpc::{self, Reset, Word};
 use crate::protocols::tunnel;
@@ -80,7 +81,7 @@ impl<'a> Callers<'a> {
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
         let reason = if abandoned { Reason::Canceled } else { reason };
         detach(self, call.route, reason);
-        let has_departed = call.is_resumable && reason == crate::protocols::resume::DEPARTED;
+        let has_departed = call.is_resumable && ResumeReason::Departed.matches(reason);
         let reason = if has_departed { Reason::Canceled } else { reason };
         let has_left = reason == Reason::Canceled || reason == Reason::Closed && is_open;
         let failure = Some(reason).filter(|_| !(call.is_open_ended && has_left));

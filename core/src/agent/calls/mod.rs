@@ -40,6 +40,7 @@ use crate::basics::varint::wide;
 use crate::basics::wall::Wall;
 use crate::interface::host::Fault;
 use crate::protocols::head::{Fields, RequestHead};
+use crate::protocols::resume::ResumeReason;
 use crate::proxy::call::{BUSY_BYTES, Record, Response};
 use deferred_end::DeferredEnd;
 use diagnosis::Examiner;
@@ -294,7 +295,7 @@ impl Calls {
             return io.timers.forget(Timer::Replay(id));
         }
         match reason.filter(|_| call.response < Response::Ended) {
-            Some(crate::protocols::resume::MOVED) if call.is_resumable => {
+            Some(reason) if call.is_resumable && ResumeReason::Moved.matches(reason) => {
                 self.outcomes.answered += 1;
             }
             Some(reason) => self.outcomes.failed.add(reason, 1),

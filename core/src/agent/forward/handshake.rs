@@ -10,7 +10,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::Event;
 use crate::protocols::head::Fields;
-use crate::protocols::resume::REPLACED;
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Age, Grant, PATH_SUFFIX, Request, Ticket};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal};
@@ -128,7 +128,7 @@ impl Handshake {
         // path for resuming.
         if code == Reason::InvalidEndpoint.told().code {
             Failure::Unsupported
-        } else if self.resumes && code == REPLACED.told().code {
+        } else if self.resumes && code == ResumeReason::Replaced.to_wire().told().code {
             Failure::Replaced
         } else {
             Failure::Refused { status: refusal.status, body: refusal.body.to_vec() }

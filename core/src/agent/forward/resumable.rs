@@ -13,7 +13,7 @@ use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::interface::host::Event;
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::resume::{self, End, Machine, Role};
+use crate::protocols::resume::{self, End, Machine, ResumeReason, Role};
 use crate::protocols::tcp::{Action, Stream};
 
 /// The forwarder's end of a resumable connection. A silent WebSocket stays open until another one
@@ -154,7 +154,11 @@ impl Resumable {
                 Some(resume::Action::Read(count)) => return Some(Ok(Action::Written(count))),
                 Some(resume::Action::Closed(End::Complete)) => self.close(io, None),
                 Some(resume::Action::Closed(End::Reset(reason))) => {
-                    let reason = if reason == resume::IDLE { Reason::IdleTimeout } else { reason };
+                    let reason = if ResumeReason::Idle.matches(reason) {
+                        Reason::IdleTimeout
+                    } else {
+                        reason
+                    };
                     return Some(Err(Failure::Reset(reason)));
                 }
                 Some(resume::Action::Closed(End::Expired)) => {

@@ -6,7 +6,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::event::{ConnectionChange, Event};
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::resume::{self, Action, Budget, End, Machine, Role};
+use crate::protocols::resume::{self, Action, Budget, End, Machine, ResumeReason, Role};
 use crate::protocols::rpc::Word;
 use crate::protocols::tcp::{self, Stream};
 use bytes::BytesMut;
@@ -156,7 +156,9 @@ impl Session {
             End::Complete if self.has_call_ended => _ = cx.data(id, BytesMut::new(), true),
             End::Reset(Reason::ServiceReset) => cx.service_reset(id),
             End::Reset(reason) if resume::is_final(reason) => cx.reset(id, reason, true),
-            End::Complete | End::Reset(_) | End::Expired => cx.reset(id, resume::GONE, true),
+            End::Complete | End::Reset(_) | End::Expired => {
+                cx.reset(id, ResumeReason::Gone.to_wire(), true);
+            }
         }
     }
 

@@ -16,7 +16,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
 use crate::protocols::resume::handshake::{Digest, Grant, Request, Ticket};
-use crate::protocols::resume::{self, Budget};
+use crate::protocols::resume::{Budget, ResumeReason};
 use crate::protocols::rpc::{Reset, Word};
 use crate::protocols::tcp::call::Transport;
 use crate::protocols::tcp::{self, Stream};
@@ -119,10 +119,10 @@ impl Tcp {
             Some((conn, call, session.as_mut().filter(|it| it.listener == listener)?))
         });
         let Some((conn, current, session)) = found else {
-            return cx.reset(id, resume::GONE, false);
+            return cx.reset(id, ResumeReason::Gone.to_wire(), false);
         };
         if !session.resume(cx.io.now(), attempt) {
-            return cx.reset(id, resume::MOVED, false);
+            return cx.reset(id, ResumeReason::Moved.to_wire(), false);
         }
         self.departed.remove(&conn);
         cx.io.mark(conn);
@@ -130,7 +130,8 @@ impl Tcp {
             return session.machine.detach(cx.io.now(), Reason::Forbidden);
         }
         if let Some(old) = current.replace(id) {
-            cx.send(old, Word::Reset(Reset { reason: resume::MOVED, started: true }));
+            let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
+            cx.send(old, Word::Reset(reset));
             cx.finish(old, None);
         }
         if let Some(call) = cx.calls.get_mut(id) {
@@ -162,7 +163,7 @@ impl Tcp {
     pub(super) fn end_resumable(&mut self, cx: &mut Callers<'_>, listener: Option<ListenerKey>) {
         for conn in self.resumable(listener).collect::<Vec<_>>() {
             if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
-                session.machine.detach(cx.io.now(), resume::GONE);
+                session.machine.detach(cx.io.now(), ResumeReason::Gone.to_wire());
             }
             self.poll(cx, conn);
         }
@@ -232,7 +233,8 @@ impl Tcp {
     pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, word: Word) {
         match self.conns.get_mut(conn).map(|local| &mut **local) {
             Some(Conn { session: Some(session), .. }) => {
-                if matches!(&word, Word::Reset(reset) if reset.reason == resume::DEPARTED)
+                if let Word::Reset(reset) = &word
+                    && ResumeReason::Departed.matches(reset.reason)
                     && !session.machine.is_suspended()
                 {
                     self.departed.insert(conn, session.client.ip());

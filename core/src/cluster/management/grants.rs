@@ -4,7 +4,7 @@
 use super::token::{self, Claims, ISSUER};
 use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
 use crate::access::auth::index::{Index, earliest_issue};
-use crate::access::auth::principal::{Principal, Role};
+use crate::access::auth::principal::{Principal, Role, TokenError};
 use crate::access::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
@@ -112,15 +112,17 @@ impl CredentialCheck<'_> {
     }
 }
 
-impl CredentialError {
-    /// Returns the error for the token's holder. `Closed` stands for a suspension.
-    pub fn reason(self) -> Reason {
-        if self == Self::NotReceived {
-            Reason::VerifierUnavailable
-        } else if self == Self::Suspended {
-            Reason::Closed
-        } else {
-            Reason::Unauthenticated
+impl From<CredentialError> for TokenError {
+    fn from(error: CredentialError) -> Self {
+        match error {
+            CredentialError::Suspended => Self::TenantSuspended,
+            CredentialError::NotReceived => Self::Other(Reason::VerifierUnavailable),
+            CredentialError::Unknown
+            | CredentialError::Deleted
+            | CredentialError::Expired
+            | CredentialError::Revoked
+            | CredentialError::Scope
+            | CredentialError::ReadOnly => Self::Other(Reason::Unauthenticated),
         }
     }
 }

@@ -4,7 +4,7 @@ use super::liveness::Liveness;
 use super::receiver::Receiver;
 use super::record::{self, HEADER_BYTES, Item, Reader};
 use super::sender::Sender;
-use super::{Budget, MOVED, is_final};
+use super::{Budget, ResumeReason, is_final};
 use crate::basics::limits::Limits;
 use crate::basics::outbox::split_front;
 use crate::basics::prelude::*;
@@ -129,7 +129,7 @@ impl Machine {
     /// Continues on a new call. Nothing from an earlier call may be passed in afterward.
     pub fn attach(&mut self, now: Instant) {
         self.challenge();
-        self.detach(now, MOVED);
+        self.detach(now, ResumeReason::Moved.to_wire());
         self.call = Some(Call::default());
         self.receiver.schedule(now, true);
         self.liveness.on_attached(now);
@@ -144,7 +144,8 @@ impl Machine {
 
     /// Handles the reset of the current call, which suspends or ends the connection.
     pub fn detach(&mut self, now: Instant, reason: Reason) {
-        let is_replaced = self.call.take().is_some_and(|it| it.is_challenged) && reason == MOVED;
+        let is_replaced = self.call.take().is_some_and(|it| it.is_challenged)
+            && ResumeReason::Moved.matches(reason);
         self.flush_deadline = None;
         self.sender.restart();
         self.receiver.restart();

@@ -6,6 +6,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::note;
 use crate::protocols::head::{RequestHead, ResponseHead, text, unchecked_path};
+use crate::protocols::resume::ResumeReason;
 use crate::routing::Place;
 use http::{Method, StatusCode};
 
@@ -93,9 +94,7 @@ impl Record {
     #[inline]
     pub(super) fn failure(&self) -> Option<Reason> {
         let reason = self.reason?;
-        if self.is_resumable && reason == crate::protocols::resume::MOVED
-            || self.is_closed_by(reason)
-        {
+        if self.is_resumable && ResumeReason::Moved.matches(reason) || self.is_closed_by(reason) {
             return None;
         }
         let was_served =

@@ -6,8 +6,8 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::record::Summary;
-use crate::protocols::resume::{GONE, MOVED, REPLACED};
 use crate::protocols::rpc::{Reset, Word};
 use crate::routing::{Failure, Tried};
 
@@ -41,7 +41,7 @@ impl Call {
             return reason;
         }
         let has_successor = self.refused_at.iter().any(|it| it.failure == Failure::Stale);
-        if has_successor { REPLACED } else { Reason::NoUpstream }
+        if has_successor { ResumeReason::Replaced.to_wire() } else { Reason::NoUpstream }
     }
 
     /// Handles a target that has not resumed the connection. Each target is tried once, until the
@@ -49,10 +49,15 @@ impl Call {
     #[cold]
     pub(super) fn continue_search(&mut self, failed: Failed, out: &mut VecDeque<Action>) {
         let Failed { place, reset } = failed;
-        let is_decided = matches!(reset.reason, GONE | Reason::Forbidden);
+        let is_decided =
+            ResumeReason::Gone.matches(reset.reason) || reset.reason == Reason::Forbidden;
         self.leave(out);
         if let Some((endpoint, head)) = self.retry_request.take().filter(|_| !is_decided) {
-            let failure = if reset.reason == REPLACED { Failure::Stale } else { Failure::Lost };
+            let failure = if ResumeReason::Replaced.matches(reset.reason) {
+                Failure::Stale
+            } else {
+                Failure::Lost
+            };
             let tried = Tried { place, failure };
             self.refused_at.push(tried);
             self.stage = Stage::Seeking(None);
@@ -68,7 +73,8 @@ impl Call {
     /// Passes a reset to the forwarder unchanged, because its reason decides about resuming.
     #[cold]
     pub(super) fn pass_reset(&mut self, reset: Reset, out: &mut VecDeque<Action>) {
-        let is_ordinary = matches!(reset.reason, MOVED | Reason::Canceled | Reason::ServiceReset);
+        let is_ordinary = ResumeReason::Moved.matches(reset.reason)
+            || matches!(reset.reason, Reason::Canceled | Reason::ServiceReset);
         self.record.reason =
             Some(if is_ordinary { reset.reason } else { reason_for_client(reset.reason, true) });
         self.leave(out);

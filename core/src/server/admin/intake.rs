@@ -4,6 +4,7 @@ use super::routes::{Route, is_for_tenants, route};
 use super::{Caller, Request};
 use crate::access::auth::Token;
 use crate::access::auth::invite::contains_invite;
+use crate::access::auth::principal::TokenError;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -100,9 +101,15 @@ impl Intake {
         if !matches!(&self.state, State::Verifying(own) if own == token) {
             return None;
         }
-        Some(match access.clone().and_then(|access| access.unexpired(now)) {
+        let access = match access {
+            Ok(access) => access.clone().unexpired(now),
+            Err(error @ TokenError::TenantSuspended) => {
+                return Some(refuse(error.reason(), SUSPENDED));
+            }
+            Err(TokenError::Other(reason)) => Err(*reason),
+        };
+        Some(match access {
             Ok(access) => self.authorize(token, Caller::Holder(access.principal().clone()), wall),
-            Err(Reason::Closed) => refuse(Reason::Unauthenticated, SUSPENDED),
             Err(Reason::Unauthenticated) if is_credential(token.as_bytes()) => {
                 refuse(Reason::Unauthenticated, INVALID_CREDENTIAL)
             }

@@ -19,6 +19,7 @@ use crate::interface::note::Note;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::put_response;
 use crate::protocols::http1::server::{self as http1, Request};
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::rpc::Word;
 use crate::protocols::tcp::call::Transport;
@@ -179,7 +180,11 @@ impl TcpConnection {
     }
 
     fn on_client_reset(&mut self, reason: Reason) {
-        self.reset_resumable(if resume::is_final(reason) { reason } else { resume::DEPARTED });
+        self.reset_resumable(if resume::is_final(reason) {
+            reason
+        } else {
+            ResumeReason::Departed.to_wire()
+        });
         let reason = if reason == Reason::ConnectionLost { Reason::Canceled } else { reason };
         self.exchange.give_up(&mut self.client, reason);
     }
@@ -196,8 +201,11 @@ impl TcpConnection {
     /// node is stopping.
     fn move_if_draining(&mut self) {
         let can_move = self.must_move && !self.resumption.is_pinned();
-        if can_move && (self.transport == Transport::Udp || self.reset_resumable(resume::MOVED)) {
-            self.abort(resume::MOVED);
+        if can_move
+            && (self.transport == Transport::Udp
+                || self.reset_resumable(ResumeReason::Moved.to_wire()))
+        {
+            self.abort(ResumeReason::Moved.to_wire());
         }
     }
 

@@ -9,6 +9,7 @@ mod opening;
 use super::handshake::ServerHandshake;
 use super::registration::{Registration, ReportedState};
 use super::streams::{Streams, decline};
+use crate::access::auth::principal::TokenError;
 use crate::access::auth::{Revocation, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::{Boot, WorkerId};
@@ -448,7 +449,9 @@ impl Connection for AgentConnection {
     fn decided(&mut self, now: Instant, decision: &Decision) {
         let now = self.clock.advance(now);
         match decision {
-            Decision::Token(at, access) => self.handle_verification(now, at, access.clone()),
+            Decision::Token(at, access) => {
+                self.handle_verification(now, at, access.clone().map_err(TokenError::reason));
+            }
             Decision::Quota(_, result) => self.handle_quota(now, *result),
             Decision::Password(..) => debug_assert!(false, "an agent presents no password"),
             Decision::Session(..) | Decision::Login(..) | Decision::ReviewSessions => {

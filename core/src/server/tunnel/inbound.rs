@@ -15,7 +15,7 @@ use crate::interface::note::Note;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::http1::server::Request;
-use crate::protocols::resume::MOVED;
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::rpc::{self, Reset, Word};
 use crate::protocols::tcp;
 use crate::protocols::tunnel::{self, node, stage::Stage};
@@ -283,7 +283,7 @@ impl InboundLink {
     fn move_resumable(&mut self, stream: StreamId) {
         let can_move = self.calls.get(stream).is_some_and(|call| call.can_move());
         if can_move && !self.resets.holds(stream) {
-            let reset = Reset { reason: MOVED, started: true };
+            let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
             self.send_event(stream, Word::Reset(reset));
             self.apply_reset(stream, (Sender::Caller, reset));
         }

@@ -9,7 +9,7 @@ use crate::cluster::history::Cause;
 use crate::interface::note::Note;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
-use crate::protocols::resume::REPLACED;
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Age, Request};
 use crate::protocols::rpc;
 use crate::routing::{AgentState, RouteKey};
@@ -75,7 +75,11 @@ impl Registration {
             let uptime = self.origin.uptime.map(|it| it.saturating_add(now.since(self.since)));
             let ages = uptime.zip(Age::Silence.read(fields));
             let is_successor = ages.is_some_and(|(uptime, silence)| uptime < silence);
-            return Err(if is_successor { REPLACED } else { Reason::NotMine });
+            return Err(if is_successor {
+                ResumeReason::Replaced.to_wire()
+            } else {
+                Reason::NotMine
+            });
         }
         if self.origin.listener.is_none() {
             fields.retain_by_name(|name| name != rules::RESUME.as_bytes());

@@ -8,7 +8,7 @@ use crate::basics::stream_map::StreamMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::protocols::http1::{framing, rules};
-use crate::protocols::resume::DEPARTED;
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Digest, Grant, Ticket};
 use crate::protocols::rpc::{self, Reset, Word};
 use crate::protocols::tunnel;
@@ -251,7 +251,9 @@ impl Streams {
                 .is_some_and(|open| matches!(open.content, Content::Resumable(_)))
         {
             *reason = match (*reason, admission.is_draining()) {
-                (Reason::ConnectionLost | Reason::Draining, false) => DEPARTED,
+                (Reason::ConnectionLost | Reason::Draining, false) => {
+                    ResumeReason::Departed.to_wire()
+                }
                 (Reason::Closed, _) => Reason::Forbidden,
                 (other, _) => other,
             };

@@ -19,7 +19,7 @@ use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::admin::Renderer;
-use pico_core::internal::management::{CredentialCheck, CredentialError, is_credential};
+use pico_core::internal::management::{CredentialCheck, is_credential};
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::records::Batch;
 use pico_core::internal::revocations::Index;
@@ -408,11 +408,11 @@ impl Rig {
             let found = if is_credential(token.as_bytes()) {
                 let (registry, revocations) = (registry.as_deref(), &self.revocations);
                 let check = CredentialCheck { registry, revocations, port, now: self.unix, again };
-                check.verify(token.as_bytes()).map(Arc::new).map_err(CredentialError::reason)
+                check.verify(token.as_bytes()).map(Arc::new).map_err(Into::into)
             } else {
                 let role = if port == Port::Admin { self.admin_role } else { Role::User };
                 let holder = self.grant.clone().map(|grant| Principal::new(role, grant));
-                holder.map(Arc::new).ok_or(Reason::Unauthenticated)
+                holder.map(Arc::new).ok_or(Reason::Unauthenticated.into())
             };
             let answer = Message::Worker(ToWorker::Verified { port, token, found });
             self.letters.push_back((Address::Worker(worker), answer));

@@ -127,7 +127,7 @@ fn token_in_use_is_kept_without_keys_only_during_the_first_jwks_fetch() {
     let policy = policy(&rule("a", "'http://127.0.0.1:1/keys'", "match: {sub: mine}"));
     let reason = |subject: &str| {
         let token = token(&json!({"sub": subject}));
-        policy.verify(&token, AGAIN, &Index::default()).unwrap_err().reason()
+        policy.verify(&token, AGAIN, &Index::default()).unwrap_err().error().reason()
     };
     assert_eq!(reason("mine"), Reason::VerifierUnavailable);
     assert_eq!(reason("other"), Reason::Unauthenticated);

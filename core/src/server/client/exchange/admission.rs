@@ -3,6 +3,7 @@
 
 use super::registration::Registration;
 use super::{Exchange, login};
+use crate::access::auth::principal::TokenError;
 use crate::access::endpoints::{Rule, basic_challenge};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -246,7 +247,7 @@ impl Exchange {
                 self.deny(client, call.endpoint.ok(), Refusal::ByRule(refused));
             }
             (Some(Suspended::Call(Awaited::Token, call)), Decision::Token((port, _), access)) => {
-                match self.verified(client, access.clone()) {
+                match self.verified(client, access.clone().map_err(TokenError::reason)) {
                     // A call has a token for the upstream port only if the token is optional.
                     Err(reason) if *port != Port::Upstream => self.refuse(client, reason),
                     Ok(_) | Err(_) => self.start_call(client, call),
@@ -259,7 +260,7 @@ impl Exchange {
                         self.request.token = None;
                         it.clone().unexpired(client.clock.now())
                     }
-                    _ => self.verified(client, access.clone()),
+                    _ => self.verified(client, access.clone().map_err(TokenError::reason)),
                 };
                 self.finish_registration(client, *agent, access.map(Some));
             }
@@ -269,7 +270,7 @@ impl Exchange {
             (request, decision) => {
                 self.request.suspended = request.map(Box::new);
                 if let Decision::Token(_, access) = decision {
-                    self.reverified(client, access.clone());
+                    self.reverified(client, access.clone().map_err(TokenError::reason));
                 }
             }
         }

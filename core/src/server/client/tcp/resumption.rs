@@ -2,7 +2,7 @@
 
 use crate::basics::reason::Reason;
 use crate::protocols::head::Fields;
-use crate::protocols::resume;
+use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::resume::record::{Readers, Summary};
 
@@ -39,7 +39,7 @@ impl Resumption {
     /// Returns the reason that the client receives when its connection is aborted for `reason`.
     pub(super) const fn close_reason(&self, reason: Reason) -> Reason {
         match (self, reason) {
-            (Self::Granted(_), Reason::IdleTimeout) => resume::IDLE,
+            (Self::Granted(_), Reason::IdleTimeout) => ResumeReason::Idle.to_wire(),
             _ => reason,
         }
     }

@@ -4,7 +4,7 @@ use super::AgentConnection;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::head::RequestHead;
-use crate::protocols::resume::{MOVED, handshake::Request};
+use crate::protocols::resume::{ResumeReason, handshake::Request};
 use crate::protocols::rpc::{Reset, Word};
 use crate::protocols::tcp::call::{is_request, private_refusal};
 use crate::protocols::tunnel::stage::Stage;
@@ -85,7 +85,7 @@ impl AgentConnection {
         }
         let Some(Request::Resume(ticket, _)) = Request::read(&head.fields) else { return false };
         let Some(old) = self.streams.call_of(ticket) else { return false };
-        let reset = Reset { reason: MOVED, started: true };
+        let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
         if let Some(input) = self.streams.caller_event(old, Word::Reset(reset), tunnel) {
             self.stage.rpc(now, input);
         }

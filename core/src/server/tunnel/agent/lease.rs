@@ -8,7 +8,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, TunnelChange};
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
-use crate::server::access::{Access, Due, Lease};
+use crate::server::access::{Access, Due, Lease, Withdrawal};
 
 impl AgentConnection {
     /// Handles the result of verifying the token of a handshake, a replacement token, or the
@@ -61,7 +61,8 @@ impl AgentConnection {
             && (Port::Upstream, token) == (at.0, &at.1)
         {
             if access.as_ref().is_ok_and(Access::is_suspended) {
-                return self.deny(now, Reason::Closed, Cause::TenantSuspended);
+                let withdrawal = Withdrawal::TenantSuspended;
+                return self.deny(now, withdrawal.to_wire(), withdrawal.cause());
             }
             match access.and_then(|access| access.to(endpoint)) {
                 Ok(access) => {
@@ -106,9 +107,9 @@ impl AgentConnection {
 
     /// Closes the tunnel because of a change to its tenant or credential. A registration that waits
     /// for its quotas is checked again once it serves.
-    pub(in crate::server) fn withdraw(&mut self, now: Instant, reason: Reason, cause: Cause) {
+    pub(in crate::server) fn withdraw(&mut self, now: Instant, withdrawal: Withdrawal) {
         if self.registration.is_some() {
-            self.deny(now, reason, cause);
+            self.deny(now, withdrawal.to_wire(), withdrawal.cause());
         }
     }
 

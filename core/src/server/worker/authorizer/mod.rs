@@ -10,7 +10,7 @@ mod tokens;
 
 use super::connections::{Connections, Kind};
 use crate::access::auth::index::Index;
-use crate::access::auth::principal::Principal;
+use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{RevokedName, Token};
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult, Passwords, Progress};
 use crate::basics::id::{ConnId, WorkerId};
@@ -176,15 +176,17 @@ impl Authorizer {
         &mut self,
         cx: &mut Context<'_>,
         presented: &(Port, Token),
-        found: Result<Arc<Principal>, Reason>,
+        found: Result<Arc<Principal>, TokenError>,
     ) {
         // The objects may have changed during the verification.
-        let found = found
-            .and_then(|it| grants::restrict(&cx.snapshot.registry, presented.0, it, cx.unix()));
+        let found = found.and_then(|holder| {
+            grants::restrict(&cx.snapshot.registry, presented.0, holder, cx.unix())
+                .map_err(TokenError::Other)
+        });
         let subdomains = cx.settings.public_url.is_some();
         self.has_plain_names |= found.as_ref().is_ok_and(|holder| holder.plain_names);
-        let access = found.map(|it| {
-            Access::new(cx.now, it).with_subdomains(subdomains).among(&cx.snapshot.registry)
+        let access = found.map(|holder| {
+            Access::new(cx.now, holder).with_subdomains(subdomains).among(&cx.snapshot.registry)
         });
         let Some(waiting) = self.tokens.complete(cx.now, presented, access.as_ref().ok()) else {
             return;
@@ -224,7 +226,7 @@ impl Authorizer {
         cx: &mut Context<'_>,
         conn: ConnId,
         at: (Port, Token),
-        access: Result<Access, Reason>,
+        access: Result<Access, TokenError>,
     ) {
         let Some(entry) = cx.conns.get(conn) else { return };
         let access = access.map(|it| self.without_revoked(cx.unix(), entry.connection(), it));

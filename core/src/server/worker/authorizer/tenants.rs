@@ -7,12 +7,11 @@ use crate::access::auth::principal::Principal;
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
-use crate::basics::reason::Reason;
 use crate::basics::sorted_set::SortedSet;
-use crate::cluster::history::Cause;
 use crate::cluster::management::{Registry, grants, owner};
 use crate::interface::host::Port;
 use crate::routing::EndpointId;
+use crate::server::access::Withdrawal;
 use crate::server::connection::Connection as _;
 use crate::server::message::ToNode;
 use crate::server::tunnel::agent::AgentConnection;
@@ -76,8 +75,8 @@ impl Authorizer {
         self.tokens.evict_if(|grant| {
             grants::owners(grant).chain([grant.name.as_str()]).any(|name| names.contains(name))
         });
-        for (name, cause) in tenants {
-            self.close_tenant(cx, name, cause);
+        for (name, withdrawal) in tenants {
+            self.close_tenant(cx, name, withdrawal);
         }
         for (_, id, is_kept) in credentials {
             let revocation = Revocation::lasting(Revoked::Token, grants::with_issuer(id), 0, 0);
@@ -103,34 +102,34 @@ impl Authorizer {
         let registry = &cx.snapshot.registry;
         let token = cx.conns.agent(conn).and_then(AgentConnection::credentials);
         let holder = token.map(|(.., access)| Arc::clone(access.principal()));
-        let holder = holder.map(|it| grants::restrict(registry, Port::Upstream, it, cx.unix()));
-        let (reason, cause) = match holder {
-            Some(Err(reason)) => (reason, Cause::CredentialDeleted),
-            Some(Ok(it)) if !it.grant.covers(endpoint) => (Reason::Forbidden, Cause::TenantDeleted),
-            Some(Ok(it)) if registry.withholds(&it, endpoint) => {
-                (Reason::Forbidden, Cause::Forbidden)
+        let holder =
+            holder.map(|holder| grants::restrict(registry, Port::Upstream, holder, cx.unix()));
+        let withdrawal = match holder {
+            Some(Err(_)) => Withdrawal::CredentialDeleted,
+            Some(Ok(holder)) if !holder.grant.covers(endpoint) => Withdrawal::TokenOutdated,
+            Some(Ok(holder)) if registry.withholds(&holder, endpoint) => Withdrawal::NameTaken,
+            Some(Ok(holder)) if registry.suspends_plain_names(&holder) => {
+                Withdrawal::TenantSuspended
             }
-            Some(Ok(it)) if registry.suspends_plain_names(&it) => {
-                (Reason::Closed, Cause::TenantSuspended)
-            }
-            _ if registry.suspends(endpoint) => (Reason::Closed, Cause::TenantSuspended),
+            _ if registry.suspends(endpoint) => Withdrawal::TenantSuspended,
             Some(Ok(_)) | None => return,
         };
-        cx.with_agent(conn, |agent, now| agent.withdraw(now, reason, cause));
+        cx.with_agent(conn, |agent, now| agent.withdraw(now, withdrawal));
     }
 
-    fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, cause: Cause) {
+    fn close_tenant(&mut self, cx: &mut Context<'_>, name: &str, withdrawal: Withdrawal) {
         for conn in self.holders.of_tenant(name) {
             match cx.conns.agent(conn).map(AgentConnection::token_endpoints) {
-                Some(own) if own.iter().any(|it| owner(it.as_str()) == name) => {
-                    // With `Forbidden`, the agent would blame its token, which may be valid.
-                    cx.with_agent(conn, |it, now| it.withdraw(now, Reason::Closed, cause));
+                Some(own) if own.iter().any(|id| owner(id.as_str()) == name) => {
+                    cx.with_agent(conn, |agent, now| agent.withdraw(now, withdrawal));
                 }
-                None if cause == Cause::TenantDeleted => self.verify_connection_again(cx, conn),
+                None if withdrawal == Withdrawal::TenantDeleted => {
+                    self.verify_connection_again(cx, conn)
+                }
                 Some(_) | None => {}
             }
         }
-        if cause == Cause::TenantDeleted {
+        if withdrawal == Withdrawal::TenantDeleted {
             self.revoke_postdated(cx, name);
         }
     }
@@ -163,7 +162,7 @@ fn close_holder(cx: &mut Context<'_>, conn: ConnId, revocation: &Revocation) {
     match cx.conns.agent(conn) {
         Some(agent) if !agent.is_revoked_by(revocation) => {}
         Some(_) => cx.with_agent(conn, |agent, now| {
-            agent.withdraw(now, Reason::Unauthenticated, Cause::CredentialDeleted);
+            agent.withdraw(now, Withdrawal::CredentialDeleted);
         }),
         None => cx.with_connection(conn, |client, now| client.revoked(now, revocation)),
     }
@@ -176,11 +175,11 @@ fn keeps_access(before: &Registry, after: &Registry, key: &str) -> bool {
 }
 
 /// Returns why a tenant has lost access between two registries, if it has.
-fn removal(before: &Registry, after: &Registry, name: &str) -> Option<Cause> {
+fn removal(before: &Registry, after: &Registry, name: &str) -> Option<Withdrawal> {
     let (old, new) = (before.tenants.get(name), after.tenants.get(name)?);
     if (new.epoch, new.deleted) > old.map_or((0, 0), |old| (old.epoch, old.deleted)) {
-        Some(Cause::TenantDeleted)
+        Some(Withdrawal::TenantDeleted)
     } else {
-        new.suspended.then_some(Cause::TenantSuspended)
+        new.suspended.then_some(Withdrawal::TenantSuspended)
     }
 }

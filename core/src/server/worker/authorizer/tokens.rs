@@ -1,5 +1,6 @@
 //! A worker's cache of verified tokens.
 
+use crate::access::auth::principal::TokenError;
 use crate::access::auth::{Grant, Token};
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
@@ -55,7 +56,7 @@ struct Pending {
 
 /// The outcome of looking up a token.
 pub(super) enum Lookup {
-    Decided(Result<Access, Reason>),
+    Decided(Result<Access, TokenError>),
     /// The connection waits for a verification that is already in progress.
     Waiting,
     /// The connection waits, and the token must be sent to the verifier.
@@ -86,7 +87,7 @@ impl Tokens {
             .as_ref()
             .is_some_and(|it| !self.shares.acquire_for(&it.party, it.tenant.as_deref()))
         {
-            return Lookup::Decided(Err(Reason::Overloaded));
+            return Lookup::Decided(Err(Reason::Overloaded.into()));
         }
         self.pending.insert(presented.clone(), Pending { waiting: Vec::from([conn]), share });
         Lookup::Unknown
