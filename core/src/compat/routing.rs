@@ -3,7 +3,7 @@
 use crate::routing::routes::Route;
 use crate::routing::{EndpointId, Place, Protocol, RouteChange, RouteKey, Routes, Upstream};
 
-/// A change to the routing table.
+/// A change to the routing table. Superseded by [`RouteChange`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Change {
     /// Adds an upstream to an endpoint, or updates the upstream with the same target.
@@ -12,6 +12,7 @@ pub enum Change {
     Remove(EndpointId, Place),
 }
 
+#[doc(hidden)]
 impl From<Change> for RouteChange {
     fn from(change: Change) -> Self {
         let (key, place, weight) = match change {
@@ -22,6 +23,7 @@ impl From<Change> for RouteChange {
     }
 }
 
+#[doc(hidden)]
 impl From<RouteChange> for Change {
     fn from(RouteChange { key, place, weight }: RouteChange) -> Self {
         let key = key.encode().into_owned();
@@ -31,17 +33,20 @@ impl From<RouteChange> for Change {
 }
 
 impl Routes {
-    /// Returns the upstreams that serve `endpoint`.
+    /// Returns the upstreams that serve `endpoint`. Superseded by [`Self::upstreams`].
+    #[doc(hidden)]
     pub fn get(&self, endpoint: &EndpointId) -> &[Upstream] {
         self.upstreams(&RouteKey::decode(endpoint.clone()))
     }
 
-    /// Iterates over all endpoints and their upstreams.
+    /// Iterates over all endpoints and their upstreams. Superseded by [`Self::entries`].
+    #[doc(hidden)]
     pub fn iter(&self) -> impl Iterator<Item = (&EndpointId, &[Upstream])> {
-        self.entries().map(released)
+        self.raw_entries().map(released)
     }
 
     /// Iterates in order over the endpoints that sort after `after`, and their upstreams.
+    #[doc(hidden)]
     pub fn after<'a>(
         &'a self,
         after: Option<&EndpointId>,
@@ -49,7 +54,8 @@ impl Routes {
         self.entries_after(after.cloned().map(RouteKey::decode).as_ref()).map(released)
     }
 
-    /// Applies one change to the table.
+    /// Applies one change to the table. Superseded by [`Self::update`].
+    #[doc(hidden)]
     pub fn apply(&mut self, change: &Change) {
         self.update(&change.clone().into());
     }

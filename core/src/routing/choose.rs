@@ -10,6 +10,9 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 
 /// One worker's load-balancing state: the calls in flight to each target, and the targets to avoid.
+///
+/// Pair each [`begin`](Self::begin) with one [`end`](Self::end), also if the call fails. One value
+/// covers all endpoints, because the calls to another node share a link.
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
     /// The number of calls in flight to each target, and the node for which it substitutes, if any.
@@ -37,7 +40,9 @@ impl Loads {
         }
     }
 
-    /// Marks a tunnel as possibly dead while it is being probed.
+    /// Marks a local tunnel as possibly dead, for example because a ping is overdue. Until you call
+    /// [`trust`](Self::trust), the tunnel is chosen only if no upstream is healthy. Marking another
+    /// node has no effect.
     pub fn suspect(&mut self, place: Place) {
         self.suspected.insert(place);
     }
@@ -190,16 +195,20 @@ impl Tried {
 /// Chooses an upstream by the power of two choices: the less loaded of two random candidates.
 ///
 /// This balances almost as well as comparing all loads, and avoids herding (Mitzenmacher, 2001). A
-/// candidate's load is (calls in flight + 1) / weight. It is doubled for a remote node, and
-/// includes a penalty if the candidate is busy with large bodies.
+/// candidate's load is (calls in flight + 1) / weight. It is doubled for a remote node, because of
+/// the extra hop. Pico's workers add a penalty for a candidate that is busy with large bodies.
 ///
-/// `standing` returns the health of a node. A node that is not [`PeerHealth::Alive`] is chosen only
-/// if there is no healthy upstream, and an unknown node is never chosen.
+/// The closure returns the health of another node, or `None` if that node is dead or unknown and
+/// must not be chosen. A node that is not [`PeerHealth::Alive`], or a [suspected](Loads::suspect)
+/// tunnel, is chosen only if there is no healthy upstream.
 ///
 /// A retry excludes the target that was already `tried`, with two exceptions:
 ///
 /// - The target is a node with several upstreams, and no other target is healthy.
 /// - The target is a node that the call did not reach, and there is no other target.
+///
+/// Returns `None` if no upstream is eligible. The [module documentation](crate::routing) has an
+/// example.
 pub fn choose(
     upstreams: &[Upstream],
     loads: &Loads,

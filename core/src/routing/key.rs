@@ -10,22 +10,39 @@ use data_encoding::HEXLOWER;
 
 /// The protocol that an endpoint serves.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[non_exhaustive]
 pub enum Protocol {
-    /// Requests, including those that upgrade their connection.
+    /// HTTP requests, including those that upgrade their connection.
     Http,
-    /// Connections (`spec/tcp.md`).
+    /// TCP connections.
     Tcp,
-    /// Flows of datagrams (`spec/udp.md`).
+    /// Flows of UDP datagrams.
     Udp,
 }
 
-/// What a call is routed by. Tokens, rules, quotas and the history use only the ID.
+/// The key of the routing table: an endpoint ID and a protocol.
+///
+/// Endpoints with the same ID and different protocols have separate upstreams. Tokens, access rules
+/// and quotas apply to the ID, whatever the protocol.
+///
+/// # Examples
+///
+/// ```
+/// use pico_core::routing::{Protocol, RouteKey};
+///
+/// let key = RouteKey::new(Protocol::Tcp, "db".parse()?)?;
+/// let encoded = key.encode().into_owned();
+/// assert_eq!(encoded.as_str(), "~tcp~db");
+/// assert_eq!(RouteKey::decode(encoded), key);
+/// # Ok::<(), pico_core::Reason>(())
+/// ```
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub struct RouteKey {
-    /// The protocol. It is the first field, so that keys sort like their encodings.
+    // This field comes first, so that keys sort like their encodings.
+    /// The protocol that the endpoint serves.
     pub protocol: Protocol,
-    /// The ID that users know.
+    /// The endpoint's ID, without a protocol prefix.
     pub id: EndpointId,
 }
 
@@ -66,7 +83,10 @@ impl Protocol {
 }
 
 impl RouteKey {
-    /// Creates a key, unless the ID is reserved or too long for the protocol.
+    /// Creates a key.
+    ///
+    /// Returns [`Reason::InvalidEndpoint`] if the ID starts with `~`, or if the ID of a TCP or UDP
+    /// endpoint is longer than 123 bytes.
     pub fn new(protocol: Protocol, id: EndpointId) -> Result<Self, Reason> {
         let fits = id.is_public() && protocol.prefix().len() + id.0.len() <= BYTES_MAX;
         if fits { Ok(Self { protocol, id }) } else { Err(Reason::InvalidEndpoint) }
@@ -81,7 +101,8 @@ impl RouteKey {
         Protocol::ALL.map(|protocol| Self { protocol, id: id.clone() })
     }
 
-    /// Returns the form that gossip, links, cursors and released types use.
+    /// Returns the key as a single name, which nodes use in gossip and on links. The name of an
+    /// HTTP endpoint is its ID. Other protocols add a prefix, such as `~tcp~`.
     pub fn encode(&self) -> Cow<'_, EndpointId> {
         match self.protocol.prefix() {
             "" => Cow::Borrowed(&self.id),
@@ -89,7 +110,8 @@ impl RouteKey {
         }
     }
 
-    /// Reverses [`encode`](Self::encode).
+    /// Reverses [`encode`](Self::encode). A name without a known prefix becomes the ID of an HTTP
+    /// key, even if the name is [reserved](EndpointId::is_public).
     pub fn decode(encoded: EndpointId) -> Self {
         let mut others = Protocol::ALL.into_iter().filter(|it| *it != Protocol::Http);
         match others.find_map(|it| Some((it, encoded.0.strip_prefix(it.prefix())?))) {
@@ -108,7 +130,7 @@ impl EndpointId {
     }
 }
 
-/// Parses the encoded form.
+/// Parses the [encoded](RouteKey::encode) form, such as `shop` or `~tcp~db`.
 impl core::str::FromStr for RouteKey {
     type Err = Reason;
 

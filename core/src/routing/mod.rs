@@ -1,6 +1,70 @@
-//! Request routing: determines a request's endpoint, looks up its upstreams and chooses one.
+//! Endpoint names, the routing table and load balancing.
 //!
-//! `spec/routing.md` specifies the behavior that users see.
+//! A node routes each *call*, which is one request with its response or one connection, in three
+//! steps:
+//!
+//! 1. **Determine the endpoint.** An HTTP request names an [`EndpointId`] in the
+//!    [`x-pico-endpoint`](HEADER) header, or else in its host name: as a custom domain ([`Hosts`]),
+//!    through the node's [`PublicUrl`], or as the first label. The ID and the [`Protocol`] form a
+//!    [`RouteKey`].
+//! 2. **Look up the upstreams** in the routing table, [`Routes`]. An [`Upstream`] has a weight and
+//!    a target ([`Place`]): a tunnel from an agent to this node, or another node with such tunnels.
+//! 3. **Select one upstream** with [`choose()`], which prefers healthy targets with few calls in
+//!    flight ([`Loads`]).
+//!
+//! A node's state machines perform these steps themselves. Use the table and the load balancer
+//! directly to build a proxy of your own. Both are plain data structures, without timers or I/O.
+//!
+//! # Maintaining the table
+//!
+//! Pass a [`RouteChange`] to [`Routes::update`] whenever a tunnel opens or closes, and whenever
+//! gossip reports a change to another node's endpoints. The example in [`gossip`](crate::gossip)
+//! fills a table in this way. A clone of the table is a cheap snapshot, so one thread can apply the
+//! changes and send clones to the threads that route calls.
+//!
+//! # Balancing calls
+//!
+//! Keep one [`Loads`] per thread. For each call:
+//!
+//! 1. Call [`choose()`]. If it returns `None`, no upstream can take the call.
+//! 2. Call [`Loads::begin`] when you send the call, and [`Loads::end`] when it completes or fails.
+//! 3. To retry, call `choose` again with the failed attempt ([`Tried`]). Gossip takes time to
+//!    spread, so expect that a node sometimes no longer serves the endpoint. You decide whether a
+//!    retry is safe, for example with [`Reset::started`](crate::rpc::Reset::started).
+//!
+//! ```
+//! use pico_core::Seed;
+//! use pico_core::id::Boot;
+//! use pico_core::routing::{Failure, Loads, PeerHealth, Place, Tried, choose};
+//! use pico_core::routing::{Protocol, RouteChange, RouteKey, Routes};
+//!
+//! // Two other nodes each have one tunnel for the endpoint.
+//! let shop = RouteKey::new(Protocol::Http, "shop".parse()?)?;
+//! let mut routes = Routes::new();
+//! routes.update(&RouteChange::insert(shop.clone(), Place::Node(Boot(1)), 1));
+//! routes.update(&RouteChange::insert(shop.clone(), Place::Node(Boot(2)), 1));
+//!
+//! let upstreams = routes.upstreams(&shop);
+//! let health = |_instance| Some(PeerHealth::Alive);
+//! let mut loads = Loads::new();
+//! let mut rng = Seed::from_u64(1).roll();
+//!
+//! // While the first call is in flight, the second goes to the other node.
+//! let first = choose(upstreams, &loads, health, None, &mut rng).unwrap();
+//! loads.begin(first.place);
+//! let second = choose(upstreams, &loads, health, None, &mut rng).unwrap();
+//! loads.begin(second.place);
+//! assert_ne!(first, second);
+//!
+//! // The second call fails. Its retry avoids that node, although the node is now idle.
+//! loads.end(second.place);
+//! let failed = Tried { place: second.place, failure: Failure::Stale };
+//! assert_eq!(choose(upstreams, &loads, health, Some(failed), &mut rng), Some(first));
+//! # Ok::<(), pico_core::Reason>(())
+//! ```
+//!
+//! Before Pico's workers call `choose`, they also narrow the candidates by health checks and
+//! outlier detection. `spec/routing.md` in the repository specifies the complete behavior.
 
 pub(crate) mod availability;
 mod choose;
@@ -17,7 +81,6 @@ mod tenant_filter;
 
 pub(crate) use availability::AgentState;
 pub(crate) use choose::{BUSY, choose_sticky};
-#[doc(hidden)]
 pub use choose::{Failure, Loads, Tried, choose};
 pub(crate) use early_ends::EarlyEnds;
 pub use endpoint::{EndpointId, HEADER};
@@ -29,16 +92,15 @@ pub(crate) use endpoint::{
 };
 pub use hosts::{HostError, Hosts};
 pub(crate) use hosts::{ManagedHosts, ServerNames};
-pub(crate) use key::{Protocol, RouteKey, ShortKey};
+pub(crate) use key::ShortKey;
+pub use key::{Protocol, RouteKey};
 pub(crate) use outliers::{Ejection, Outliers, Purpose, Rank, Verdict};
+pub use peers::PeerHealth;
 #[doc(hidden)]
-pub use peers::{Peer, PeerHealth, Peers};
+pub use peers::{Peer, Peers};
 pub use public_url::PublicUrl;
 pub(crate) use public_url::port_url;
-pub use routes::Place;
-pub(crate) use routes::RouteChange;
-#[doc(hidden)]
-pub use routes::{Routes, Upstream};
+pub use routes::{Place, RouteChange, Routes, Upstream};
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;
 pub(crate) use tenant_filter::{PLAIN_SUFFIX, PlainNames, TenantFilter};
 

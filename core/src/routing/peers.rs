@@ -21,6 +21,8 @@ pub struct Peer {
 }
 
 /// The health of another node as seen by this one, which determines whether calls are routed there.
+///
+/// The variants correspond to the live states of a gossip member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerHealth {
     /// The node is healthy.

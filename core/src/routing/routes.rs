@@ -38,8 +38,8 @@ impl Place {
 
 /// One route to an endpoint: a target and its load-balancing weight.
 ///
-/// Node health is stored in [`Peers`](super::Peers) instead of here, because it applies to all of a
-/// node's endpoints.
+/// The health of a node applies to all of its endpoints, so it is a separate argument of
+/// [`choose`](super::choose()).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Upstream {
     /// The target to which calls are sent.
@@ -48,15 +48,45 @@ pub struct Upstream {
     pub weight: u32,
 }
 
-/// Adds, updates or removes one upstream of an endpoint.
+/// A change to one upstream of an endpoint, for [`Routes::update`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RouteChange {
     /// The endpoint.
-    pub key: RouteKey,
+    pub(crate) key: RouteKey,
     /// The upstream's target.
-    pub place: Place,
+    pub(crate) place: Place,
     /// The upstream's new weight, or `None` to remove the upstream.
-    pub weight: Option<u32>,
+    pub(crate) weight: Option<u32>,
+}
+
+impl RouteChange {
+    /// Creates a change that adds `target` to the upstreams of `key`, or replaces its weight.
+    ///
+    /// `weight` is the number of tunnels behind the target. A weight of 0 does not remove the
+    /// upstream: load balancing treats it as 1.
+    pub fn insert(key: RouteKey, target: Place, weight: u32) -> Self {
+        Self { key, place: target, weight: Some(weight) }
+    }
+
+    /// Creates a change that removes `target` from the upstreams of `key`, if it is among them.
+    pub fn remove(key: RouteKey, target: Place) -> Self {
+        Self { key, place: target, weight: None }
+    }
+
+    /// Returns the endpoint whose upstream changes.
+    pub fn key(&self) -> &RouteKey {
+        &self.key
+    }
+
+    /// Returns the upstream's target.
+    pub fn target(&self) -> Place {
+        self.place
+    }
+
+    /// Returns the upstream's new weight, or `None` if the change removes the upstream.
+    pub fn weight(&self) -> Option<u32> {
+        self.weight
+    }
 }
 
 /// An entry of the routing table.
@@ -78,6 +108,25 @@ const FAN: usize = 64;
 ///
 /// The table is copy-on-write: clones share their data, and a change copies only the parts that
 /// it affects.
+///
+/// # Examples
+///
+/// ```
+/// use pico_core::id::Boot;
+/// use pico_core::routing::{Place, RouteChange, RouteKey, Routes};
+///
+/// let shop: RouteKey = "shop".parse()?;
+/// let target = Place::Node(Boot(1));
+/// let mut routes = Routes::new();
+/// routes.update(&RouteChange::insert(shop.clone(), target, 2));
+///
+/// // Later changes do not affect a clone.
+/// let snapshot = routes.clone();
+/// routes.update(&RouteChange::remove(shop.clone(), target));
+/// assert!(routes.is_empty());
+/// assert_eq!(snapshot.upstreams(&shop)[0].weight, 2);
+/// # Ok::<(), pico_core::Reason>(())
+/// ```
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Routes {
     groups: Vec<Arc<Group>>,
@@ -102,16 +151,21 @@ impl Routes {
         }
     }
 
-    /// Returns the upstreams of an endpoint.
-    pub(crate) fn upstreams(&self, key: &RouteKey) -> &[Upstream] {
+    /// Returns the upstreams of an endpoint, or an empty slice if the endpoint is not in the table.
+    pub fn upstreams(&self, key: &RouteKey) -> &[Upstream] {
         let (group, shard) = shard_of(&key.encode());
         let shard = self.groups.get(group).and_then(|group| group.get(shard));
-        let held = shard.expect("group and shard indexes are less than FAN").get(key);
-        held.map_or(&[], |route| &route.upstreams)
+        let route = shard.expect("group and shard indexes are less than FAN").get(key);
+        route.map_or(&[], |route| &route.upstreams)
     }
 
-    /// Iterates over all entries.
-    pub(crate) fn entries(&self) -> impl Iterator<Item = (&RouteKey, &Route)> {
+    /// Iterates over all endpoints and their upstreams. The order is deterministic, but not sorted.
+    pub fn entries(&self) -> impl Iterator<Item = (&RouteKey, &[Upstream])> {
+        self.raw_entries().map(|(key, route)| (key, &*route.upstreams))
+    }
+
+    /// Iterates over all entries as they are stored.
+    pub(crate) fn raw_entries(&self) -> impl Iterator<Item = (&RouteKey, &Route)> {
         self.shards().flat_map(|shard| shard.iter())
     }
 
@@ -147,8 +201,9 @@ impl Routes {
         self.count == 0
     }
 
-    /// Applies one change to the table.
-    pub(crate) fn update(&mut self, &RouteChange { ref key, place, weight }: &RouteChange) {
+    /// Applies one change to the table. Removing an endpoint's last upstream removes the endpoint.
+    pub fn update(&mut self, change: &RouteChange) {
+        let RouteChange { ref key, place, weight } = *change;
         let others = self.upstreams(key).iter().copied().filter(|held| held.place != place);
         let upstreams: Arc<[_]> =
             others.chain(weight.map(|weight| Upstream { place, weight })).collect();
@@ -158,8 +213,12 @@ impl Routes {
         let shard = group.and_then(|group| group.get_mut(shard)).map(Arc::make_mut);
         let shard = shard.expect("group and shard indexes are less than FAN");
         self.count -= shard.len();
-        let encoded = (*encoded != key.id).then(|| encoded.into_owned());
-        shard.set(key.clone(), (!upstreams.is_empty()).then_some(Route { upstreams, encoded }));
+        if upstreams.is_empty() {
+            shard.remove(key);
+        } else {
+            let encoded = if *encoded == key.id { None } else { Some(encoded.into_owned()) };
+            shard.insert(key.clone(), Route { upstreams, encoded });
+        }
         self.count += shard.len();
     }
 

@@ -145,10 +145,10 @@ impl Server {
         match action {
             Action::Letter { to: Address::Node, letter } => {
                 if let Message::Node(ToNode::Changed(change)) = &letter {
-                    if change.weight.is_some() {
-                        self.serving.extend(tunnel(change.place));
+                    if change.weight().is_some() {
+                        self.serving.extend(tunnel(change.target()));
                     } else {
-                        self.serving.retain(|conn| Some(*conn) != tunnel(change.place));
+                        self.serving.retain(|conn| Some(*conn) != tunnel(change.target()));
                     }
                 }
                 self.node.handle(now, Input::Letter(letter));

@@ -31,8 +31,8 @@ struct Totals {
 impl TenantQuotas {
     pub(super) fn new(routes: &Routes) -> Self {
         let mut quotas = Self::default();
-        for (key, route) in routes.entries() {
-            for upstream in &*route.upstreams {
+        for (key, upstreams) in routes.entries() {
+            for upstream in upstreams {
                 quotas.add(key, upstream.place);
             }
         }

@@ -181,11 +181,12 @@ impl Ranking {
     ) -> impl Iterator<Item = Ranked<'a>> {
         let is_wanted = move |key: &RouteKey| tenant.includes(&key.id) && matches(key, search);
         let quiet = routes.entries().filter(move |(key, _)| is_wanted(key));
-        let quiet = quiet.filter(|(key, _)| !self.0.contains_key(*key)).map(|(endpoint, route)| {
-            let (upstreams, available) = count_upstreams(routes, endpoint, &route.upstreams);
-            let state = Activity::default().state(upstreams, available);
-            Ranked { endpoint, state, values: None }
-        });
+        let quiet =
+            quiet.filter(|(key, _)| !self.0.contains_key(*key)).map(|(endpoint, targets)| {
+                let (upstreams, available) = count_upstreams(routes, endpoint, targets);
+                let state = Activity::default().state(upstreams, available);
+                Ranked { endpoint, state, values: None }
+            });
         let active = self.0.iter().filter(move |(key, _)| is_wanted(key));
         let active =
             active.map(|(endpoint, one)| Ranked { endpoint, state: one.state, values: Some(one) });

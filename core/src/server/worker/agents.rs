@@ -56,7 +56,7 @@ impl Worker {
             return self.add_substitute(conn, key.id, holder);
         }
         self.send_urls(conn, &key);
-        self.send_to_node(ToNode::Changed(RouteChange { key, place, weight: Some(1) }));
+        self.send_to_node(ToNode::Changed(RouteChange::insert(key, place, 1)));
         if self.links.nodes() > 1 {
             self.send_node_count(conn);
         }
@@ -129,7 +129,7 @@ impl Worker {
         self.serving.remove(&(key.clone(), conn.number()));
         if !self.remove_substitute(conn, reason) {
             let place = Place::Tunnel { worker: self.id, conn };
-            self.send_to_node(ToNode::Changed(RouteChange { key, place, weight: None }));
+            self.send_to_node(ToNode::Changed(RouteChange::remove(key, place)));
         }
     }
 }
