@@ -333,7 +333,6 @@ pub use access::{endpoints, quotas};
 #[doc(hidden)]
 pub use basics::throttle;
 pub use basics::{id, limits, machine, outbox, reason, seed, time, timers, wall};
-#[doc(hidden)]
 pub use cluster::gossip;
 pub use interface::{event, host, note};
 pub use protocols::{head, http1, http2, rpc, tunnel, ws};

@@ -5,7 +5,6 @@
 pub(crate) mod acme;
 pub(crate) mod api;
 pub(crate) mod challenges;
-#[doc(hidden)]
 pub mod gossip;
 pub(crate) mod history;
 pub(crate) mod management;

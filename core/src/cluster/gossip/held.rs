@@ -28,6 +28,7 @@ macro_rules! held {
 
         impl Machine {
             /// Returns the size of each collection, so that tests can check that memory is bounded.
+            #[doc(hidden)]
             pub fn held(&self) -> Held {
                 let $machine = self;
                 Held { $($kind: $count,)* }

@@ -4,6 +4,9 @@ use crate::basics::prelude::*;
 use data_encoding::{BASE64, HEXLOWER_PERMISSIVE};
 
 /// A 32-byte random secret shared by all nodes of a cluster.
+///
+/// Generate a key with `pico keygen` or `openssl rand -base64 32`, and pass the text to
+/// [`Key::parse`]. Alternatively, pass random bytes from the operating system to [`Key::new`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Key([u8; 32]);
 
@@ -50,6 +53,20 @@ impl fmt::Debug for Key {
 
 /// The cluster's keyring. The first key encrypts, and every key is tried for decryption. With an
 /// empty keyring, nodes communicate in plaintext.
+///
+/// To rotate a key without downtime, complete each of these steps on all nodes: append the new key,
+/// move it to the front, and remove the old key. Use at most 8 keys.
+///
+/// # Examples
+///
+/// ```
+/// use pico_core::gossip::{Key, Ring};
+///
+/// # let old_key = Key::new([1; 32]);
+/// # let new_key = Key::new([2; 32]);
+/// let keys = Ring::from_iter([new_key, old_key]);
+/// assert_eq!(keys.first(), Some(&new_key));
+/// ```
 #[derive(Clone, Default, Debug)]
 #[doc(alias = "Keyring")]
 pub struct Ring(Arc<[Key]>);

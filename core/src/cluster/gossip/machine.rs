@@ -36,7 +36,7 @@ pub enum Input {
     /// responds immediately with [`Action::Answer`].
     #[doc(alias = "SyncRequest")]
     Asked {
-        /// The request ID.
+        /// An ID that the driver chooses, to match the response to its connection.
         ask: AskId,
         /// The request body, at most [`CONSULT_MAX`] bytes.
         bytes: Bytes,
@@ -44,23 +44,28 @@ pub enum Input {
     /// A sync request made by [`Action::Consult`] completed or failed.
     #[doc(alias = "SyncResponse")]
     Answered {
-        /// The request ID.
+        /// The ID from [`Action::Consult`].
         ask: AskId,
         /// The response body, at most [`CONSULT_MAX`] bytes, or `None` if the request failed.
         answer: Option<Bytes>,
     },
-    /// Replaces the list of seed addresses, which are used to find the cluster.
+    /// Replaces the seed addresses: the gossip ports of nodes through which to join the cluster.
+    ///
+    /// One reachable member is enough, and the machine retries by itself. With an empty list, the
+    /// node starts a new cluster and is ready immediately. Only the first 256 addresses are used.
     Seeds(Vec<SocketAddr>),
     /// Sets the number of upstreams that serve an endpoint on this node.
     Serve {
-        /// The endpoint whose upstreams changed.
+        /// The endpoint, as an encoded [`RouteKey`](crate::routing::RouteKey).
         endpoint: EndpointId,
         /// The number of upstreams, or 0 if this node no longer serves the endpoint.
         upstreams: u32,
     },
-    /// A link to the given member broke or failed to connect. Triggers an immediate probe.
+    /// A connection to the given member broke or failed to open. This optional hint triggers an
+    /// immediate probe.
     LinkLost(Boot),
-    /// Announces to the cluster that this node is draining.
+    /// Announces the state [`State::Leaving`], so that other nodes can prefer other routes. This
+    /// node remains a member, and keeps its endpoints.
     Drain,
     /// Announces that this node is leaving the cluster. [`Action::Left`] follows when the
     /// announcement is acknowledged or times out.
@@ -78,10 +83,11 @@ pub enum Action {
         bytes: Bytes,
     },
     /// Send a sync request to another node over TCP, and report the result with
-    /// [`Input::Answered`].
+    /// [`Input::Answered`]. The request times out after [`Pace::consult`], and a later result is
+    /// ignored.
     #[doc(alias = "SyncRequest")]
     Consult {
-        /// The request ID.
+        /// The ID with which to report the result. It is unique only within this machine.
         ask: AskId,
         /// The instance ID of the node that is expected to respond, or `Boot(0)` for any node. A
         /// response with another instance ID is ignored.
@@ -94,7 +100,7 @@ pub enum Action {
     /// Send the response to a sync request received as [`Input::Asked`].
     #[doc(alias = "SyncResponse")]
     Answer {
-        /// The request ID.
+        /// The ID from [`Input::Asked`].
         ask: AskId,
         /// The response body, at most [`CONSULT_MAX`] bytes.
         bytes: Bytes,
@@ -107,14 +113,16 @@ pub enum Action {
         /// The member's previous state, or `None` for a new member.
         before: Option<State>,
     },
-    /// The set of endpoints that a member serves, or their weights, changed.
+    /// The endpoints that another member serves, or their weights, changed. When a member dies or
+    /// leaves, each of its endpoints is reported with weight 0.
     Serves {
         /// The member's instance ID.
         boot: Boot,
         /// The changed endpoints, with their new weights.
         changes: Vec<Op>,
     },
-    /// The initial sync with the cluster finished or timed out.
+    /// The initial sync finished, so this node has the cluster's members and endpoints, or it timed
+    /// out after [`Pace::catch_up`].
     Ready {
         /// `false` if the initial sync timed out.
         complete: bool,
@@ -131,7 +139,7 @@ pub enum Action {
     #[doc(alias = "DuplicateNodeId")]
     Namesake(SocketAddr),
     /// A datagram from this address could not be decrypted with this node's keys. Reported at most
-    /// once per [`QUIET`](super::QUIET) interval, across all addresses.
+    /// once per minute, across all addresses.
     #[doc(alias = "DecryptionFailed")]
     Unopened(SocketAddr),
     /// This node has left the cluster. This is the last action.
@@ -222,6 +230,8 @@ pub(super) enum Key {
 
 /// The gossip state machine of one node. It tracks cluster membership and the endpoints that each
 /// member serves.
+///
+/// The [module documentation](crate::gossip) explains how to drive it.
 #[derive(Debug)]
 pub struct Machine {
     pub(super) settings: Settings,
@@ -261,7 +271,15 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// Creates the state machine of a node that has no known peers yet.
+    /// Creates the state machine of a node that has no known peers yet. Pass [`Input::Seeds`] next.
+    ///
+    /// `seed` must be random, and different for every node and every start. Encryption nonces are
+    /// derived from it, so reusing a seed with the same key breaks the encryption.
+    ///
+    /// # Panics
+    ///
+    /// Panics if the instance ID, the cluster name, the address or the metadata violates the
+    /// requirements in [`Settings`].
     pub fn new(now: Instant, mut settings: Settings, seed: &Seed) -> Self {
         // Cap the generation (this node's start time): other nodes would reject a value that is too
         // far in the future.
@@ -372,12 +390,14 @@ impl Machine {
 
     /// Returns the member record that has the highest precedence for a node ID. It may be the
     /// tombstone of a removed member. Incoming records without a higher precedence are ignored.
+    #[doc(hidden)]
     pub fn last_of(&self, id: &super::NodeId) -> Option<&Member> {
         self.members.last_of(id)
     }
 
     /// Returns this node's replica of the endpoints that the node with instance ID `boot` serves.
     /// For this node's own instance ID, returns its own log.
+    #[doc(hidden)]
     pub fn directory(&self, boot: Boot) -> Option<&Replica> {
         if boot == self.me.boot { Some(self.own.log()) } else { self.replicas.get(boot) }
     }
@@ -387,7 +407,8 @@ impl Machine {
         self.counts
     }
 
-    /// Returns Lifeguard's local health multiplier, from 0 (healthy) to [`HEALTH_MAX`].
+    /// Returns Lifeguard's local health multiplier, from 0 (healthy) to 8. A higher value means
+    /// that this node may itself be slow, so it waits longer before it suspects other members.
     pub fn health(&self) -> u32 {
         self.health
     }

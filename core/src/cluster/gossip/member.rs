@@ -4,7 +4,7 @@ use super::Malformed;
 use crate::basics::id::Boot;
 use crate::basics::prelude::*;
 
-/// A node's name, chosen by the operator: 1 to 64 unreserved characters (RFC 3986, section 2.3).
+/// A node's name, chosen by the operator: 1 to 64 ASCII letters, digits, `-`, `.`, `_` or `~`.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct NodeId(Arc<str>);
 
@@ -40,17 +40,19 @@ pub enum State {
     Leaving,
     /// The member failed a probe and is suspected of having failed.
     Suspect,
-    /// The member did not refute a suspicion before the timeout.
+    /// The member did not refute a suspicion before the timeout. If it was only unreachable, it can
+    /// become alive again.
     Dead,
-    /// The member has announced that it left the cluster.
+    /// The member has announced that it left the cluster, or a new instance has replaced it.
     Left,
 }
 
 impl State {
-    /// All states, indexed by their wire encoding.
+    /// All states, in order of increasing severity. A state's index is its wire encoding.
     pub const ALL: [Self; 5] = [Self::Alive, Self::Leaving, Self::Suspect, Self::Dead, Self::Left];
 
     /// Returns the state's wire encoding.
+    #[doc(hidden)]
     pub const fn byte(self) -> u8 {
         match self {
             Self::Alive => 0,
@@ -109,6 +111,7 @@ pub type Rank = (u64, Boot, u64, State);
 
 impl Member {
     /// Returns this record's precedence among records with the same node ID.
+    #[doc(hidden)]
     pub fn rank(&self) -> Rank {
         (self.generation, self.boot, self.incarnation, self.state)
     }

@@ -86,31 +86,36 @@ impl Settings {
 #[doc(alias("Timing", "Intervals"))]
 pub struct Pace {
     /// The interval between probes. A probe can last longer than this, so probes overlap.
+    /// Default: 250 ms.
     pub period: Duration,
     /// The minimum time before a probe fails. Suspicion timeouts are multiples of this.
+    /// Default: 500 ms.
     pub probe: Duration,
-    /// The interval between gossip rounds while there are updates to disseminate.
+    /// The interval between gossip rounds while there are updates to disseminate. Default: 100 ms.
     pub round: Duration,
     /// How long new endpoint log entries are batched before they are pushed to other nodes.
+    /// Default: 20 ms.
     pub push: Duration,
     /// How long local endpoint changes are debounced, so that changes that cancel out produce no
-    /// log entry.
+    /// log entry. Default: 50 ms.
     pub debounce: Duration,
-    /// The interval between anti-entropy comparisons.
+    /// The interval between anti-entropy comparisons with a random member, which repair lost
+    /// updates. Default: 1 s.
     pub compare: Duration,
     /// The average interval between attempts to heal a partition by pinging a seed address and a
-    /// node that is recorded as dead.
+    /// node that is recorded as dead. Default: 10 s.
     pub contact: Duration,
     /// The timeout of the initial sync. After it, the node becomes ready even if it is still
-    /// behind.
+    /// behind. Default: 10 s.
     pub catch_up: Duration,
-    /// The timeout of a sync request (a gossip packet sent over TCP).
+    /// The timeout of a sync request (a gossip packet sent over TCP). Default: 5 s.
     pub consult: Duration,
-    /// How long a leaving node waits for its leave announcement to be acknowledged.
+    /// How long a leaving node waits for its leave announcement to be acknowledged. Default: 1 s.
     pub leave: Duration,
-    /// How long the records of dead and departed members are kept.
+    /// How long the records of dead and departed members are kept. Default: 24 hours.
     pub gone: Duration,
     /// The rate limit for pushing new endpoint log entries to other nodes, in bytes per second.
+    /// Default: 1,000,000.
     pub push_bytes: usize,
 }
 

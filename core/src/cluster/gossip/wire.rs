@@ -13,7 +13,7 @@ use crate::basics::wall::Wall;
 use crate::routing::EndpointId;
 use bytes::{BufMut as _, BytesMut};
 
-/// The error returned when gossip data cannot be parsed.
+/// The error returned when a node ID or a gossip message cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed gossip data")]
 pub struct Malformed;

@@ -22,20 +22,25 @@ pub use ring::RingLimits;
 
 use crate::routing::EndpointId;
 
-/// An op: a log entry that sets the weight with which the log's owner serves an endpoint.
+/// A change to the directory: the new weight with which a member serves an endpoint.
 ///
 /// An op holds an absolute value rather than a delta. Applying it twice, or to a newer state, is
 /// harmless as long as the later ops are applied afterward.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Op {
-    /// The endpoint whose weight is set.
+    /// The endpoint, as an encoded [`RouteKey`](crate::routing::RouteKey).
+    ///
+    /// Pico's nodes also publish other data under reserved names. In a cluster with such nodes,
+    /// skip an entry unless the ID of its decoded key [is public](EndpointId::is_public).
     pub endpoint: EndpointId,
-    /// The weight from [`weight_of`], or 0 if the endpoint is no longer served.
+    /// The member's number of upstreams, rounded down to one of 1, 2, 3, 4, 6, 8, 12, 16, 24, ...
+    /// 192 and 255, or 0 if the member no longer serves the endpoint.
     pub weight: u8,
 }
 
 impl Op {
     /// Returns the op's encoded size in bytes: the name, its length and the weight.
+    #[doc(hidden)]
     pub fn wire_bytes(&self) -> usize {
         wire_bytes(&self.endpoint)
     }
