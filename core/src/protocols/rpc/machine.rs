@@ -22,6 +22,10 @@ use crate::protocols::tcp::call::Transport;
 use crate::protocols::udp;
 
 /// The RPC state machine for one side of a tunnel.
+///
+/// `T` is the type of a call's *tag*: a value of your choice, such as an index into your own table
+/// of calls, that is returned with each stream event. Use `()` if the stream ID is enough. The
+/// [module documentation](crate::rpc) explains how to drive the machine.
 #[derive(Debug)]
 pub struct Machine<T> {
     pub(crate) limits: Arc<Limits>,
@@ -83,6 +87,11 @@ pub(super) enum Drain {
 
 impl<T: Copy> Machine<T> {
     /// Creates the state machine for an open WebSocket, and queues the HELLO frame.
+    ///
+    /// # Panics
+    ///
+    /// Panics if [`Limits::heartbeat`] is zero, if [`Limits::window_bytes_max`] exceeds 2 GiB, or
+    /// if [`Limits::tunnel_bytes`] is less than `2 * streams * window_bytes`.
     pub fn new(now: Instant, role: Role, me: &Identity, limits: Arc<Limits>) -> Self {
         let ours = Settings::ours(&limits);
         assert!(
@@ -187,7 +196,8 @@ impl<T: Copy> Machine<T> {
         self.sender.is_contended()
     }
 
-    /// Removes and returns the frames that form the next WebSocket message.
+    /// Removes and returns the frames that form the next binary WebSocket message. The result is
+    /// empty if no frames are ready.
     pub fn take_message(&mut self) -> Outbox {
         self.sender.take_message()
     }

@@ -1,20 +1,68 @@
 //! The tunnel's RPC protocol, which multiplexes calls in both directions over one WebSocket.
 //!
-//! `spec/rpc.md` defines the wire format and the state tables. The *parent* is the state machine or
-//! driver that owns a [`Machine`], sends it [`Input`]s and polls its [`Action`]s.
+//! A *call* is one HTTP request and its response. As in HTTP/2, each call has its own *stream*
+//! with its own flow control, so a slow call does not block the others. Each side of the connection
+//! runs one [`Machine`], and either side can open calls.
+//!
+//! This machine exchanges whole messages, over any transport that delivers them reliably and in
+//! order. For a byte stream, use [`tunnel::Machine`](crate::tunnel::Machine), which adds the
+//! WebSocket framing. `spec/rpc.md` in the repository defines the wire format.
+//!
+//! # Driving the machine
+//!
+//! As with every [`Machine`](crate::Machine), call `handle` for each input and `tick` at the
+//! `deadline`, and then `poll` until it returns `None`. Ticks send heartbeats and detect a dead
+//! peer. The driver also connects the machine to the transport:
+//!
+//! - **Receive.** Pass each message as one or more [`Input::Received`] chunks, followed by
+//!   [`Input::MessageEnd`].
+//! - **Send.** No action announces outgoing messages. After creating the machine, and after inputs
+//!   and ticks, call [`Machine::take_message`] while [`Machine::has_message`] is true.
+//! - **Report write capacity** with [`Input::Room`], at the start and after each write. The
+//!   capacity is initially zero, so no body data is sent without this input.
+//! - **Close** the connection on [`Action::Closed`]. If it fails first, pass [`Input::Lost`].
+//!
+//! # Making a call
+//!
+//! Both sides start with a HELLO frame, which announces their identity and limits. Calls can be
+//! opened once the peer's HELLO has produced [`Action::Ready`].
+//!
+//! 1. The caller passes [`Input::Open`] with the request head. The callee gets [`Action::Opened`].
+//! 2. The bodies, the response head and any trailers travel as [stream events](Word). One side
+//!    passes [`Input::Say`], and the other gets [`Action::Said`].
+//! 3. The call ends when both directions have ended, or when either side sends [`Word::Reset`].
+//!
+//! # Flow control
+//!
+//! A side may send only as many body bytes as it has *credit* for. The machine emits
+//! [`Word::Credit`] at the start of a call, and whenever the peer grants more. Add up these amounts
+//! for each call, and subtract the bytes that you send.
+//!
+//! The receiver of a body sends `Word::Credit` for the bytes that it has consumed, or the sender
+//! stalls after one [window](crate::Limits::window_bytes). A proxy does this only after the next
+//! hop has accepted the bytes, so that backpressure reaches the source. The machine batches credit
+//! and enlarges the windows of fast calls, so the two sides see different amounts.
 //!
 //! # Panics
 //!
-//! The state machine panics if its parent:
-//! - creates it with a zero heartbeat interval, or with limits under which the initial windows of
-//!   all calls exceed `tunnel_bytes`;
+//! Invalid data from the peer never causes a panic. The machine panics if the driver:
+//!
+//! - creates it with [invalid limits](Machine::new);
 //! - opens a stream other than [`Machine::next_stream`];
 //! - sends a stream event out of order: a `Request` through `Say`, anything except `Reset` and
-//!   `Credit` after the end of its direction, data before the final response head, or trailers on
-//!   an upgraded stream;
+//!   `Credit` after the end of its direction, response data before the final response head, or
+//!   trailers on an upgraded stream;
 //! - sends more data than its flow-control credit allows.
 //!
-//! Sending `Open` when no call can be opened is not an error: the call is reset as not started.
+//! # Example: a request and its response
+//!
+//! This program also depends on version 1 of the `bytes` and `http` crates. Run it in the
+//! repository with `cargo run -p pico-core --example rpc_pair`.
+//!
+#![cfg_attr(
+    any(doc, doctest),
+    doc = concat!("```\n", include_str!("../../../examples/rpc_pair.rs"), "```")
+)]
 
 mod block;
 mod flow;
@@ -29,13 +77,13 @@ mod stream;
 mod turns;
 mod word;
 
+pub use crate::protocols::bearer::Token;
 pub use machine::Machine;
 pub use word::{Reset, Word};
 
 use crate::basics::id::{Boot, StreamId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::bearer::Token;
 use crate::protocols::head::RequestHead;
 
 /// The local side's role. The dialer uses odd stream IDs, and the acceptor uses even ones.
@@ -64,7 +112,7 @@ pub enum Input<T> {
     Received(BytesMut),
     /// The current WebSocket message ended. A frame must not span two messages.
     MessageEnd,
-    /// Opens a call.
+    /// Opens a call. Unless [`Machine::may_open`] is true, the call is reset as not started.
     Open {
         /// The stream ID, which must equal [`Machine::next_stream`].
         stream: StreamId,
@@ -92,7 +140,7 @@ pub enum Input<T> {
         word: Word,
     },
     /// Sets the number of bytes that the connection can accept now. Queued data is then put into
-    /// frames, up to that amount.
+    /// frames, up to that amount. Heads and control frames do not wait for capacity.
     #[doc(alias = "WriteCapacity")]
     Room(usize),
     /// Asks the peer to stop opening calls. [`Action::Drained`] follows when its last call has
@@ -110,7 +158,7 @@ pub enum Input<T> {
     /// Announces whether the local side is temporarily refusing calls. Older peers skip this frame.
     Paused(bool),
     /// Asks the agent to open (`true`) or close (`false`) a shortcut: a direct tunnel to the given
-    /// entry node. Older peers skip this frame.
+    /// entry node, which saves the hop between two nodes. Older peers skip this frame.
     Shortcut(Boot, bool),
     /// The connection was lost. Resets every call with this reason, then emits `Closed`.
     Lost(Reason),

@@ -18,7 +18,8 @@ use bytes::BytesMut;
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[doc(alias = "StreamEvent")]
 pub enum Word {
-    /// The request head, which starts the call.
+    /// The request head, which starts the call. The RPC machine uses
+    /// [`Input::Open`](super::Input::Open) and [`Action::Opened`](super::Action::Opened) instead.
     Request {
         /// The method, target and headers.
         head: RequestHead,
