@@ -618,8 +618,8 @@
   killed-by: { tests: [server::drain] }
 - name: drain-aborts-calls-after-its-delay
   file: core/src/server/node/shutdown.rs
-  find: self.clock.now() + self.settings.grace_period
-  replace: self.clock.now() + self.settings.drain_delay
+  find: self.clock.now() + self.config.grace_period
+  replace: self.clock.now() + self.config.drain_delay
   killed-by: { tests: [server::drain] }
 - name: drain-does-not-wait-for-every-worker
   file: core/src/server/node/lifecycle.rs
@@ -633,8 +633,8 @@
   killed-by: { tests: [server::drain] }
 - name: drain-ignores-the-grace-period
   file: core/src/server/node/shutdown.rs
-  find: self.clock.now() + self.settings.grace_period
-  replace: self.clock.now() + self.settings.grace_period * 100
+  find: self.clock.now() + self.config.grace_period
+  replace: self.clock.now() + self.config.grace_period * 100
   killed-by: { tests: [server::drain] }
 - name: draining-node-stops-answering-sync-requests
   file: core/src/server/worker/drain.rs
@@ -1150,8 +1150,8 @@
 
 - name: link-timeout-ignores-the-round-trip-time
   file: core/src/server/tunnel/outbound.rs
-  find: self.due = Some(since + trips.max(self.settings.limits.link_timeout));
-  replace: self.due = Some(since + self.settings.limits.link_timeout.min(trips.max(self.settings.limits.link_timeout)));
+  find: self.due = Some(since + trips.max(self.config.limits.link_timeout));
+  replace: self.due = Some(since + self.config.limits.link_timeout.min(trips.max(self.config.limits.link_timeout)));
   killed-by: { tests: [server::link_handshake, server::link_dialing] }
 - name: call-refused-by-another-node-is-not-retried
   file: core/src/proxy/call/mod.rs
@@ -2001,7 +2001,7 @@
   killed-by: { tests: [server::tcp] }
 - name: registration-path-hides-the-endpoint-header
   file: core/src/server/admit/registration.rs
-  find: "&& !self.options.selects_by_header(&head.fields)"
+  find: "&& !self.config.selects_by_header(&head.fields)"
   replace: ""
   killed-by: { tests: [server::register] }
 - name: full-node-serves-requests
@@ -2036,7 +2036,7 @@
   killed-by: { tests: [e2e::access] }
 - name: addresses-have-no-rate-limit
   file: core/src/server/admit/endpoint.rs
-  find: "self.settings.quotas.get(Quota::AddressRequests)?;"
+  find: "self.config.quotas.get(Quota::AddressRequests)?;"
   replace: "None::<()>?;"
   killed-by: { tests: [server::ways_in] }
 - name: every-path-is-public

@@ -11,9 +11,8 @@ use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::http1::client;
 use pico_core::id::{ConnId, ConnIds, Side, StreamId, WorkerId};
-use pico_core::internal::server::{Assembly, Message, Node, Worker};
+use pico_core::internal::server::{Message, Node, NodeConfig, Worker};
 use pico_core::rpc::{self, Word};
-use pico_core::server::Settings;
 use pico_core::{Instant, Limits, Machine as _, Seed, tunnel, ws};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -44,10 +43,11 @@ struct Stage {
 
 impl Stage {
     fn new() -> Self {
-        let settings = Arc::new(Settings { log_requests: false, ..Settings::default() });
-        let (assembly, seed) = (Assembly::bare(1, settings), Seed::from_u64(1));
-        let node = assembly.control_plane(NOW, &seed);
-        let worker = assembly.worker(NOW, WorkerId(0), &seed);
+        let mut config = NodeConfig::minimal();
+        config.log_requests = false;
+        let seed = Seed::from_u64(1);
+        let node = Node::new(NOW, &config, &seed);
+        let worker = Worker::new(NOW, WorkerId(0), &config, &seed);
         let mut ids = ConnIds::new(Side::Accepted);
         let (up, client) = (ids.issue(), ids.issue());
         let limits = Arc::new(Limits::default());

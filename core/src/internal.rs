@@ -172,14 +172,14 @@ pub mod server {
     pub use crate::proxy::traffic::Counts as TrafficCounts;
     pub use crate::routing::key::{Protocol, RouteKey};
     pub use crate::routing::routes::RouteChange;
-    pub use crate::server::assembly::{Assembly, Stored};
+    pub use crate::server::config::{NodeConfig, PortRange};
     pub use crate::server::directory_entry::DirectoryEntry;
     pub use crate::server::message::{
         Enforced, Message, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker,
     };
     pub use crate::server::node::Node;
-    pub use crate::server::options::{Options, PortRange};
     pub use crate::server::snapshot::Snapshot;
+    pub use crate::server::stored_state::StoredState;
     pub use crate::server::worker::Worker;
 }
 

@@ -17,12 +17,11 @@ use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::Principal;
 use pico_core::internal::agent::{Agent, ListenerOptions, Options};
 use pico_core::internal::server::{
-    Assembly, Message, RateReceipt, ToNode, ToVerifier, ToWorker, Worker,
+    Message, NodeConfig, RateReceipt, ToNode, ToVerifier, ToWorker, Worker,
 };
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Place, Routes, Upstream};
 use pico_core::rpc::Identity;
-use pico_core::server::Settings;
 use pico_core::{Instant, Seed, Wall};
 use std::collections::HashMap;
 use std::fmt::Write as _;
@@ -104,11 +103,11 @@ impl Scenario {
         Self { scale, ..GET }
     }
 
-    fn settings(&self) -> Settings {
-        let mut settings = Settings::default();
+    fn config(&self) -> NodeConfig {
+        let mut config = NodeConfig::minimal();
         match self.check {
             AccessCheck::Nothing => {}
-            AccessCheck::Token => settings.tokens.push(Port::Proxy),
+            AccessCheck::Token => config.token_ports.push(Port::Proxy),
             AccessCheck::Rule => {
                 let rule = |endpoint: &str| EndpointRule {
                     endpoint: EndpointPattern::parse(endpoint).expect("valid endpoint pattern"),
@@ -118,14 +117,14 @@ impl Scenario {
                     networks: vec!["192.0.2.0/24".parse().expect("valid network")],
                 };
                 let rules = ["other-*", "bench"].map(rule).into();
-                settings.endpoints = Arc::new(EndpointRules::new(rules, Hosts::default()));
+                config.rules = EndpointRules::new(rules, Hosts::default()).rules();
             }
             AccessCheck::Quotas => {
                 let most = [(Quota::AddressRequests, 2_000), (Quota::EndpointRequests, 2_000)];
-                settings.quotas = Quotas { most: most.into(), workers: 8 };
+                config.quotas = Quotas { most: most.into(), workers: 8 };
             }
         }
-        settings
+        config
     }
 }
 
@@ -169,9 +168,10 @@ impl Setup {
     pub(crate) fn new(kind: &Scenario) -> Self {
         let now = Instant::ZERO;
         let worker = |at: usize| {
-            let node_id = format!("node-{at}");
-            let settings = Arc::new(Settings { node_id, boot: boot(at), ..kind.settings() });
-            Driver::new(Assembly::bare(1, settings).worker(now, WorkerId(0), &Seed::from_u64(1)))
+            let mut config = kind.config();
+            config.node_id = format!("node-{at}");
+            config.instance_id = boot(at);
+            Driver::new(Worker::new(now, WorkerId(0), &config, &Seed::from_u64(1)))
         };
         let mut accepted = vec![ConnIds::new(Side::Accepted); kind.nodes];
         let client = accepted[0].issue();

@@ -12,6 +12,7 @@ mod revocations;
 pub(crate) mod routing;
 pub(crate) mod rules;
 pub(crate) mod server;
+pub(crate) mod settings;
 mod status;
 mod status_conversions;
 pub(crate) mod status_types;

@@ -13,7 +13,7 @@ use crate::basics::time::Instant;
 use crate::cluster::gossip;
 use crate::interface::host::Action;
 use crate::routing::Routes;
-use crate::server::assembly::Assembly;
+use crate::server::config::NodeConfig;
 use crate::server::message::{Message, ToNode};
 use crate::server::{Counts, Membership, Settings, Tally, worker};
 
@@ -35,10 +35,8 @@ wrap_host!(
 impl Worker {
     /// Creates a worker that has no connections or routes and is not ready yet.
     pub fn new(now: Instant, id: WorkerId, settings: Arc<Settings>, seed: &Seed) -> Self {
-        Self(
-            Assembly::bare(1, Arc::clone(&settings)).worker(now, id, seed),
-            Collector::new(settings),
-        )
+        let config = NodeConfig::from(Settings::clone(&settings));
+        Self(worker::Worker::new(now, id, &config, seed), Collector::new(settings))
     }
 
     /// Returns the number of open connections of all kinds.
@@ -109,7 +107,8 @@ wrap_host!(
 impl Node {
     /// Creates a standalone node with `workers` workers. It is ready immediately.
     pub fn new(now: Instant, workers: u16, settings: Arc<Settings>) -> Self {
-        let node = Assembly::bare(workers, settings).control_plane(now, &Seed::from_u64(0));
+        let config = NodeConfig { workers, ..Arc::unwrap_or_clone(settings).into() };
+        let node = crate::server::node::Node::new(now, &config, &Seed::from_u64(0));
         Self(node, WholeList::new(workers))
     }
 
@@ -123,9 +122,9 @@ impl Node {
         membership: Membership,
         seed: &Seed,
     ) -> Self {
-        let assembly =
-            Assembly { membership: Some(membership), ..Assembly::bare(workers, settings) };
-        Self(assembly.control_plane(now, seed), WholeList::new(workers))
+        let membership = Some(membership);
+        let config = NodeConfig { workers, membership, ..Arc::unwrap_or_clone(settings).into() };
+        Self(crate::server::node::Node::new(now, &config, seed), WholeList::new(workers))
     }
 
     /// Returns the node's gossip state machine, or `None` for a standalone node.

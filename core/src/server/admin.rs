@@ -65,7 +65,7 @@ impl AdminConnection {
     /// Creates the state for a newly accepted connection.
     pub(super) fn new(now: Instant, ready: bool, admission: Admission, renderer: Renderer) -> Self {
         Self {
-            http: http1::Machine::new(now, Arc::clone(&admission.settings.limits)),
+            http: http1::Machine::new(now, Arc::clone(&admission.config.limits)),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             active: now,

@@ -10,8 +10,7 @@ mod login;
 mod registration;
 mod tcp;
 
-use super::options::Options;
-use super::settings::Settings;
+use super::config::NodeConfig;
 use super::snapshot::Snapshot;
 use super::status;
 use super::tunnel::{CONSULT_PATH, LINK_PATH};
@@ -46,8 +45,7 @@ pub(super) struct Admission {
     /// Whether the worker has reached its limit of concurrent queries from other nodes.
     pub(super) limit_reached: bool,
     pub(super) snapshot: Arc<Snapshot>,
-    pub(super) settings: Arc<Settings>,
-    pub(super) options: Arc<Options>,
+    pub(super) config: Arc<NodeConfig>,
 }
 
 /// A one-off query from another node.
@@ -62,19 +60,13 @@ pub(super) enum PeerQuery {
 impl Admission {
     /// Creates the state for a newly accepted connection. `full` means that the connection exceeds
     /// the connection limit.
-    pub(super) fn new(
-        full: bool,
-        settings: &Arc<Settings>,
-        options: &Arc<Options>,
-        snapshot: &Arc<Snapshot>,
-    ) -> Self {
+    pub(super) fn new(full: bool, config: &Arc<NodeConfig>, snapshot: &Arc<Snapshot>) -> Self {
         Self {
             full: full.then_some(Reason::Overloaded),
             draining: false,
             limit_reached: false,
             snapshot: Arc::clone(snapshot),
-            settings: Arc::clone(settings),
-            options: Arc::clone(options),
+            config: Arc::clone(config),
         }
     }
 
@@ -100,7 +92,7 @@ impl Admission {
 
     /// Returns whether the admin port accepts the host to which a request is addressed.
     pub(super) fn allows_admin_host(&self, head: &RequestHead) -> bool {
-        self.options.admin_hosts.as_ref().is_none_or(|names| rebinding::is_allowed(head, names))
+        self.config.admin_hosts.as_ref().is_none_or(|names| rebinding::is_allowed(head, names))
     }
 
     /// Returns whether the connection exceeds the connection limit or a quota.
@@ -118,7 +110,7 @@ impl Admission {
         fields: &Fields,
         known: Option<&Token>,
     ) -> Result<Option<Token>, Reason> {
-        let is_required = self.settings.tokens.contains(&port);
+        let is_required = self.config.token_ports.contains(&port);
         is_required.then(|| find_token(port, fields, known)).transpose()
     }
 
@@ -144,7 +136,7 @@ impl Admission {
         let limit_reached = self.full.is_some() || self.limit_reached;
         // Nodes address each other by IP address and never send `Origin`, unlike a web page.
         let is_browser = head.fields.get("origin").is_some()
-            || self.options.check_gossip_host && !rebinding::is_allowed(head, &[]);
+            || self.config.check_gossip_host && !rebinding::is_allowed(head, &[]);
         let allowed = if is_browser {
             Err(Reason::Forbidden)
         } else if limit_reached {
@@ -177,7 +169,7 @@ impl Admission {
 
     /// Returns whether the node runs without a cluster.
     fn is_standalone(&self) -> bool {
-        self.settings.boot == Boot(0)
+        self.config.instance_id == Boot(0)
     }
 }
 

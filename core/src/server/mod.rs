@@ -15,12 +15,12 @@ mod access;
 pub(crate) mod acme_client;
 pub(crate) mod admin;
 pub(crate) mod admit;
-pub(crate) mod assembly;
 mod bandwidth;
 pub(crate) mod certificates;
 mod check;
 mod client;
 pub(crate) mod cluster_query;
+pub(crate) mod config;
 mod connection;
 mod counts;
 pub(crate) mod directory_entry;
@@ -29,14 +29,13 @@ pub(crate) mod login;
 pub(crate) mod management;
 pub(crate) mod message;
 pub(crate) mod node;
-pub(crate) mod options;
 mod problems;
-mod settings;
 mod shares;
 mod shortcuts;
 pub(crate) mod snapshot;
 #[doc(hidden)]
 pub mod status;
+pub(crate) mod stored_state;
 mod tally;
 mod traffic;
 mod tunnel;
@@ -44,11 +43,11 @@ pub(crate) mod worker;
 
 #[doc(hidden)]
 pub use crate::basics::counters::{ByReason, Statuses};
+pub use config::Rebalance;
 pub use counts::Counts;
 #[doc(hidden)]
 pub use message::CallId;
 pub use node::Membership;
-pub use settings::{Rebalance, Settings};
 #[doc(hidden)]
 pub use tally::{
     Calls, Histogram, LinkState, LinkTally, PortTally, Ports, Relayed, Requests, Tally, Tunnels,
@@ -58,6 +57,7 @@ pub use crate::compat::letter::Letter;
 #[doc(hidden)]
 pub use crate::compat::letter::PendingCall;
 pub use crate::compat::server::{Node, Worker};
+pub use crate::compat::settings::Settings;
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]

@@ -1,6 +1,7 @@
 //! The part of a node's configuration that can change at run time.
 
 use super::certificates::Row;
+use super::config::NodeConfig;
 use crate::access::endpoints::Rules;
 use crate::basics::prelude::*;
 use crate::cluster::challenges::HttpChallenges;
@@ -35,6 +36,25 @@ pub struct Snapshot {
 }
 
 impl Snapshot {
+    /// Returns the snapshot with which all parts of a node start.
+    pub(super) fn initial(config: &NodeConfig) -> Arc<Self> {
+        let registry = Registry { is_pending: config.has_stored_objects(), ..Registry::default() };
+        let public_host = config.public_url.as_ref().map(PublicUrl::bare_host);
+        Arc::new(Self {
+            rules: Arc::clone(&config.rules),
+            file_rules: Arc::clone(&config.rules),
+            registry: Arc::new(registry),
+            challenges: None,
+            certificate_files: Arc::clone(&config.certificate_files),
+            error_page: config.error_page.clone(),
+            login: config.login.clone(),
+            server_names: ServerNames {
+                public: public_host.map(|host| host.to_ascii_lowercase().into()),
+                certified: config.acme_domains.as_slice().into(),
+            },
+        })
+    }
+
     pub(super) fn set_file_rules(&mut self, rules: Arc<Rules>) {
         self.file_rules = rules;
         self.combine_rules();

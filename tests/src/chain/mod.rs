@@ -14,9 +14,8 @@ use pico_core::agent;
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::agent::{Agent, ListenerOptions, Options};
-use pico_core::internal::server::{Assembly, Worker};
+use pico_core::internal::server::{Node, NodeConfig, Worker};
 use pico_core::rpc::Identity;
-use pico_core::server::Settings;
 use pico_core::{Instant, Limits};
 use std::sync::Arc;
 
@@ -47,16 +46,17 @@ impl Chain {
         let mut world = World::new(&Case { seed, ..Case::default() }, Trace::default());
         let limits = Arc::new(limits);
         let process = world.process(Member { role: Role::Node, at: 0 });
-        let limited = Settings { limits: Arc::clone(&limits), ..Settings::default() };
-        let settings = Arc::new(Settings { http2: false, ..limited });
+        let mut config = NodeConfig::minimal();
+        config.limits = Arc::clone(&limits);
+        config.http2 = false;
         let id = WorkerId(0);
         let place = Place { process, address: Address::Worker(id) };
-        let assembly = Assembly::bare(1, settings);
-        let worker = world.add_machine(place, "worker", |seed, now| assembly.worker(now, id, seed));
+        let worker =
+            world.add_machine(place, "worker", |seed, now| Worker::new(now, id, &config, seed));
         world.listen(PROXY, Port::Proxy, vec![worker]);
         world.listen(UPSTREAM, Port::Upstream, vec![worker]);
         let place = Place { process, address: Address::Node };
-        world.add_machine(place, "node", |seed, now| assembly.control_plane(now, seed));
+        world.add_machine(place, "node", |seed, now| Node::new(now, &config, seed));
         let to = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() };
         let endpoint = "a".parse().expect("a valid name");
         let listener = ListenerOptions::new(endpoint, to);

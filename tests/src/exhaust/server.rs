@@ -3,9 +3,8 @@
 use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
-use pico_core::internal::server::{Assembly, Message, Node, ToNode, Worker};
+use pico_core::internal::server::{Message, Node, NodeConfig, ToNode, Worker};
 use pico_core::routing::Place;
-use pico_core::server::Settings;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -31,11 +30,12 @@ struct Conn {
 impl Server {
     /// Creates a node that is ready to accept connections.
     pub fn new(now: Instant, limits: &Arc<Limits>) -> Self {
-        let limits = Arc::clone(limits);
-        let settings = Arc::new(Settings { limits, log_requests: false, ..Settings::default() });
-        let (assembly, seed) = (Assembly::bare(1, settings), Seed::from_u64(1));
-        let worker = assembly.worker(now, WorkerId(0), &seed);
-        let node = assembly.control_plane(now, &seed);
+        let mut config = NodeConfig::minimal();
+        config.limits = Arc::clone(limits);
+        config.log_requests = false;
+        let seed = Seed::from_u64(1);
+        let worker = Worker::new(now, WorkerId(0), &config, &seed);
+        let node = Node::new(now, &config, &seed);
         let ids = ConnIds::new(Side::Accepted);
         let mut server = Self { worker, node, ids, conns: BTreeMap::new(), serving: Vec::new() };
         server.settle(now);

@@ -8,9 +8,8 @@ use pico_core::head::RequestHead;
 use pico_core::host::{Action, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::rules::Rules;
-use pico_core::internal::server::{Assembly, Message, ToDriver, ToNode, Worker};
+use pico_core::internal::server::{Message, NodeConfig, ToDriver, ToNode, Worker};
 use pico_core::routing::Hosts;
-use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Seed, Wall};
 use std::sync::Arc;
 
@@ -61,12 +60,11 @@ struct Node {
 
 impl Node {
     fn new() -> Self {
-        let endpoints = Arc::new(Rules::new(login::rules().collect(), Hosts::default()).into());
-        let settings =
-            Settings { endpoints, public_url: login::public_url(), ..Settings::default() };
-        let mut assembly = Assembly::bare(1, Arc::new(settings));
-        Arc::make_mut(&mut assembly.options).login = Some(Arc::new(login::settings()));
-        let mut worker = assembly.worker(Instant::ZERO, WorkerId(0), &Seed::from_u64(1));
+        let mut config = NodeConfig::minimal();
+        config.rules = Arc::new(Rules::new(login::rules().collect(), Hosts::default()));
+        config.public_url = login::public_url();
+        config.login = Some(Arc::new(login::settings()));
+        let mut worker = Worker::new(Instant::ZERO, WorkerId(0), &config, &Seed::from_u64(1));
         worker.handle(Instant::ZERO, Input::Wall(Wall::from_unix(1_000)));
         Self { worker, ids: ConnIds::new(Side::Accepted) }
     }

@@ -10,10 +10,9 @@ use pico_core::internal::management::{CredentialCheck, Index, decode_page, recon
 use pico_core::internal::records::{self, Kind, NEVER, Record};
 use pico_core::internal::revocations;
 use pico_core::internal::server::{
-    Assembly, Message, Node, Options, PortRange, ToNode, ToVerifier, ToWorker, Worker,
+    Message, Node, NodeConfig, PortRange, ToNode, ToVerifier, ToWorker, Worker,
 };
 use pico_core::internal::{Principal, Role};
-use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Seed, Wall};
 use serde_json::Value;
 use std::sync::Arc;
@@ -45,14 +44,13 @@ pub(super) fn play(data: &[u8]) {
 
 impl Api {
     fn new() -> Self {
-        let settings = Arc::new(Settings { tokens: vec![Port::Admin], ..Settings::default() });
-        let mut options = Options::default();
-        options.public_ports = Some(PortRange { ip: Some([127, 0, 0, 1].into()), numbers: 1..=4 });
-        let assembly =
-            Assembly { management: true, options: options.into(), ..Assembly::bare(1, settings) };
+        let mut config = NodeConfig::minimal();
+        config.token_ports = vec![Port::Admin];
+        config.management = true;
+        config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 1..=4));
         let seed = Seed::from_u64(1);
-        let mut node = assembly.control_plane(NOW, &seed);
-        let mut worker = assembly.worker(NOW, WorkerId(0), &seed);
+        let mut node = Node::new(NOW, &config, &seed);
+        let mut worker = Worker::new(NOW, WorkerId(0), &config, &seed);
         node.handle(NOW, Input::Wall(Wall::from_unix(UNIX)));
         worker.handle(NOW, Input::Wall(Wall::from_unix(UNIX)));
         Self { node, worker, ids: ConnIds::new(Side::Accepted) }

@@ -4,9 +4,8 @@ use crate::choices::{Choices, keyed};
 use bytes::BytesMut;
 use pico_core::host::{Event, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::server::Assembly;
+use pico_core::internal::server::{NodeConfig, Worker};
 use pico_core::internal::tcp::{Action, PATH, Stream};
-use pico_core::server::Settings;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, ws};
 use std::sync::Arc;
 
@@ -15,11 +14,11 @@ use std::sync::Arc;
 pub(super) fn request(data: &[u8]) {
     let Some((way, rest)) = data.split_first() else { return };
     let start = if way % 2 == 0 { "CONNECT ".into() } else { format!("GET {PATH}") };
-    let public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
-    let settings = Settings { tokens: [Port::Proxy].into(), public_url, ..Settings::default() };
+    let mut config = NodeConfig::minimal();
+    config.public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
+    config.token_ports = vec![Port::Proxy];
     let now = Instant::ZERO;
-    let mut worker =
-        Assembly::bare(1, Arc::new(settings)).worker(now, WorkerId(0), &Seed::from_u64(0));
+    let mut worker = Worker::new(now, WorkerId(0), &config, &Seed::from_u64(0));
     let conn = ConnIds::new(Side::Accepted).issue();
     let peer = ([192, 0, 2, 1], 1).into();
     worker.handle(now, Input::Accepted { conn, port: Port::Proxy, peer });

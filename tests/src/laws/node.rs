@@ -19,10 +19,10 @@ use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Po
 use pico_core::id::{AskId, Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{
-    Assembly, Message, Node as Machine, PendingCall, ToNode, ToVerifier, ToWorker,
+    Message, Node as Machine, NodeConfig, PendingCall, ToNode, ToVerifier, ToWorker,
 };
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
-use pico_core::server::{CallId, Membership, Settings};
+use pico_core::server::{CallId, Membership};
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -203,13 +203,12 @@ impl Subject for Node {
     const STEPS_MAX: usize = 24;
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
-        let settings = Arc::new(Settings {
-            node_id: "me".into(),
-            boot: ME,
-            tokens: vec![Port::Upstream],
-            grace_period: *choices.pick(&[Duration::from_mins(1), Duration::from_millis(10)]),
-            ..Settings::default()
-        });
+        let mut config = NodeConfig::minimal();
+        config.workers = WORKERS;
+        config.node_id = "me".into();
+        config.instance_id = ME;
+        config.token_ports = vec![Port::Upstream];
+        config.grace_period = *choices.pick(&[Duration::from_mins(1), Duration::from_millis(10)]);
         let gossip = gossip::Settings {
             cluster: CLUSTER.into(),
             boot: ME,
@@ -225,9 +224,8 @@ impl Subject for Node {
         let join = choices.pick(&seeds).iter().map(|(host, port)| ((*host).to_owned(), *port));
         let membership = Membership { gossip, join: join.collect(), abort: choices.chance(1, 4) };
         let seed = Seed::from_u64(u64::from(choices.byte()));
-        let assembly =
-            Assembly { membership: Some(membership), ..Assembly::bare(WORKERS, settings) };
-        let machine = assembly.control_plane(now, &seed);
+        config.membership = Some(membership);
+        let machine = Machine::new(now, &config, &seed);
         let world = Self {
             dialing: Vec::new(),
             consults: Vec::new(),

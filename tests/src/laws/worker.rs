@@ -18,14 +18,14 @@ use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::Principal;
 use pico_core::internal::admin;
+use pico_core::internal::admin::Renderer;
 use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::server::{
-    Assembly, Message, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker, Worker as Machine,
+    Message, NodeConfig, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker, Worker as Machine,
 };
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
 use pico_core::rpc::{Role, Word};
-use pico_core::server::status;
-use pico_core::server::{CallId, Settings};
+use pico_core::server::CallId;
 use pico_core::{Instant, Limits, Outbox, Reason, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -49,7 +49,7 @@ const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 8
 /// The simulated environment of the worker under test.
 #[derive(Debug)]
 pub struct Worker {
-    settings: Arc<Settings>,
+    config: NodeConfig,
     ids: ConnIds,
     conns: Vec<Conn>,
     /// The connection ID of a tunnel that the other worker holds.
@@ -146,7 +146,7 @@ impl Worker {
 
     /// Adds HTTP Basic credentials to a sample request, if its endpoint requires a password.
     fn log_in(&self, which: usize, bytes: &[u8]) -> Vec<u8> {
-        if !has_passwords(&self.settings.limits) || !REQUESTS.contains(&bytes) {
+        if !has_passwords(&self.config.limits) || !REQUESTS.contains(&bytes) {
             return bytes.to_vec();
         }
         let header =
@@ -258,21 +258,18 @@ impl Subject for Worker {
         let endpoints =
             Arc::new(EndpointRules::new(rule.into_iter().collect(), routing::Hosts::default()));
         let (limits, boot) = (Arc::new(limits), Boot(1));
-        let settings = Settings {
-            limits,
-            boot,
-            tokens,
-            endpoints,
-            agents_at_proxy: true,
-            ..Settings::default()
-        };
-        let write = Some(pico_io::admin::write as status::Write);
-        let settings =
-            Arc::new(Settings { write, shortcut_requests: shortcuts.into(), ..settings });
-        let machine = Assembly::bare(1, Arc::clone(&settings)).worker(now, ME, &Seed::from_u64(3));
+        let mut config = NodeConfig::minimal();
+        config.limits = limits;
+        config.instance_id = boot;
+        config.token_ports = tokens;
+        config.rules = endpoints.rules();
+        config.agents_on_proxy_port = true;
+        config.shortcut_requests = shortcuts.into();
+        config.renderer = Renderer::Detailed(pico_io::admin::render);
+        let machine = Machine::new(now, ME, &config, &Seed::from_u64(3));
         let other_tunnel = ConnIds::new(Side::Accepted).issue();
         let world = Self {
-            settings,
+            config,
             ids: ConnIds::new(Side::Accepted),
             conns: Vec::new(),
             other_tunnel,
@@ -301,7 +298,7 @@ impl Subject for Worker {
             Step::Agent(..) => None,
             Step::Accept(port) => Some(self.accept(*port)),
             Step::Shake(at) => {
-                let variant = (self.settings.shortcut_requests > 0).then_some(*at);
+                let variant = (self.config.shortcut_requests > 0).then_some(*at);
                 self.conn(*at).map(|conn| Event::Bytes(conn.id, handshake(conn.port, variant)))
             }
             Step::Dialed(node) => self.dialed(*node),
@@ -443,7 +440,7 @@ impl Subject for Worker {
                 self.linked |= conn.port == Port::Gossip && conn.dialed.is_none();
                 conn.reply =
                     conn.dialed.map(|node| upgrade_response(&conn.head, node)).unwrap_or_default();
-                let mut agent = tunnel::Peer::new(now, role, &self.settings.limits);
+                let mut agent = tunnel::Peer::new(now, role, &self.config.limits);
                 agent.inbox = std::mem::take(&mut conn.head).split_off(end + 4);
                 conn.agent = Some(agent);
             }
@@ -458,7 +455,7 @@ impl Subject for Worker {
     }
 
     fn check(&self, machine: &Machine) -> Result<(), String> {
-        let limits = &self.settings.limits;
+        let limits = &self.config.limits;
         check_outboxes(machine, self.conns.iter().map(|conn| conn.id), limits)?;
         let (calls, clients) = (machine.calls(), self.conns.len() as u64);
         let relayed = machine.relayed();

@@ -13,9 +13,8 @@ use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::passwords::PasswordResult;
-use pico_core::internal::server::{Message, Options, ToDriver, ToNode, ToWorker};
+use pico_core::internal::server::{Message, NodeConfig, ToDriver, ToNode, ToWorker};
 use pico_core::quotas::Quotas;
-use pico_core::server::Settings;
 use pico_core::{Dice, Instant, Seed};
 use pico_io::run::prefaces;
 use pico_io::transport::wire::preface::{Passthrough, ProxyProtocol};
@@ -76,19 +75,18 @@ impl App for Delegate {
 }
 
 impl Run {
-    /// Returns the default settings of a node that starts now, with the case's rules and quotas.
-    pub(super) fn access_settings(&self, member: Member) -> Settings {
+    /// Gives a node that starts now the case's rules, quotas and proxies.
+    pub(super) fn configure_access(&self, member: Member, config: &mut NodeConfig) {
         let shape = &self.case.shape;
-        let clients = shape.hosts().into_iter().filter(|host| host.role == Role::Client);
-        Settings {
-            endpoints: Arc::new(rules::compile(&self.case, self.rules_version(member)).into()),
-            quotas: Quotas { most: shape.quota_limits().collect(), workers: shape.workers },
-            trusted_proxies: clients
-                .filter(|_| shape.proxy_protocol)
-                .map(|it| it.ip().into())
-                .collect(),
-            public_url: crate::login::public_url().filter(|_| shape.has_login()),
-            ..Settings::default()
+        config.rules = Arc::new(rules::compile(&self.case, self.rules_version(member)));
+        config.quotas = Quotas { most: shape.quota_limits().collect(), workers: shape.workers };
+        if shape.proxy_protocol {
+            let clients = shape.hosts().into_iter().filter(|host| host.role == Role::Client);
+            config.trusted_proxies = clients.map(|client| client.ip().into()).collect();
+        }
+        if shape.has_login() {
+            config.public_url = crate::login::public_url();
+            config.login = Some(Arc::new(crate::login::settings()));
         }
     }
 
@@ -97,7 +95,7 @@ impl Run {
         &mut self,
         (member, process): (Member, ProcessId),
         name: &str,
-        settings: &Settings,
+        config: &NodeConfig,
         machines: &[MachineId],
     ) {
         let shape = &self.case.shape;
@@ -107,13 +105,12 @@ impl Run {
         let (workers, is_udp) = (shape.workers, shape.udp);
         let headers = ProxyProtocol { proxy: shape.proxy_port_reads_header(), upstream: false };
         let fixed_ports = self.open_fixed_ports(member, &machines[1..]);
-        let passthrough = Arc::new(Passthrough::new(settings));
+        let passthrough = Arc::new(Passthrough::new(config));
         for worker in &machines[1..] {
             self.world.update_wires(*worker, |wires| {
                 let passthrough = Arc::clone(&passthrough);
-                let (options, ports) = (Options::default(), fixed_ports.clone());
-                let wires =
-                    prefaces::install(wires, settings, &options, headers, ports, passthrough);
+                let ports = fixed_ports.clone();
+                let wires = prefaces::install(wires, config, headers, ports, passthrough);
                 let udp_ports = fixed_ports.iter().enumerate().filter(|_| is_udp);
                 udp_ports.fold(wires, |wires, (index, (endpoint, _))| {
                     wires.with_listener(index, vec![Arc::new(UdpFlow(endpoint.clone()))])

@@ -12,7 +12,7 @@ use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::host::Recipient;
 use pico_core::internal::records::Batch;
-use pico_core::internal::server::{Message, Stored, ToDriver, ToNode};
+use pico_core::internal::server::{Message, StoredState, ToDriver, ToNode};
 use pico_core::{Instant, Seed};
 use pico_io::state::StateDir;
 use std::collections::{BTreeMap, VecDeque};
@@ -89,7 +89,7 @@ impl Run {
         member: Member,
         process: ProcessId,
         name: &str,
-    ) -> Option<Stored> {
+    ) -> Option<StoredState> {
         if !self.case.shape.disk {
             return None;
         }
@@ -114,7 +114,7 @@ impl Run {
             result: None,
         });
         self.disks.insert(member, (disk, writer));
-        Some(Stored { wall: self.world.wall(process), records, revocations: Vec::new() })
+        Some(StoredState::new(self.world.wall(process), records, Vec::new()))
     }
 
     /// Returns the disk of a node's host, if it has one.

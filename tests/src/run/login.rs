@@ -13,9 +13,8 @@ use pico_core::host::{Address, App, Event, Input, Io, Raw};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::login::{Failure, Redemption};
-use pico_core::internal::server::{Message, Options, ToDriver};
+use pico_core::internal::server::{Message, ToDriver};
 use pico_core::{Dice, Seed};
-use std::sync::Arc;
 
 /// Redeems codes at a provider that is sometimes unavailable, or slower than the node's timeout.
 struct ProviderClient {
@@ -62,11 +61,9 @@ impl Run {
         self.browsers.map_or(&[], |machine| self.world.host::<Browsers>(machine).loads())
     }
 
-    /// Returns a node's options, and starts its client of the provider if the case has login.
-    pub(super) fn start_login(&mut self, process: ProcessId, name: &str) -> Arc<Options> {
-        let mut options = Options::default();
+    /// Starts a node's client of the provider, if the case has login.
+    pub(super) fn start_login(&mut self, process: ProcessId, name: &str) {
         if self.case.shape.has_login() {
-            options.login = Some(Arc::new(login::settings()));
             let place = Place { process, address: Recipient::Login.address() };
             self.world.add_machine(place, &format!("{name}/login"), |seed: &Seed, _| {
                 ProviderClient {
@@ -76,7 +73,6 @@ impl Run {
                 }
             });
         }
-        Arc::new(options)
     }
 
     /// Starts the browsers on the operator's host, if the case has login.

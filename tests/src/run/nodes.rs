@@ -11,9 +11,8 @@ use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
 use pico_core::internal::admin::Renderer;
-use pico_core::internal::server::{Assembly, Message, PortRange};
-use pico_core::server::{Membership, Settings};
-use std::sync::Arc;
+use pico_core::internal::server::{Message, Node, NodeConfig, PortRange, Worker};
+use pico_core::server::Membership;
 
 /// The host name that resolves to all nodes, used when nodes join by DNS.
 pub(super) const NAME: &str = "nodes.pico.test";
@@ -32,57 +31,24 @@ impl Run {
         let (verifier, tokens) = self.verifier(process, name);
         // A node of another cluster runs on another machine.
         let storage = if foreign { None } else { self.open_disk(member, process, name) };
-        let mut options = self.start_login(process, name);
-        // The plans pause for minutes, and expect no timeout.
-        Arc::make_mut(&mut options).udp_idle_timeout = Some(core::time::Duration::from_hours(24));
+        self.start_login(process, name);
+        let mut config = self.node_config(member, name, foreign);
+        config.token_ports = tokens;
+        config.storage = storage;
         let shape = &self.case.shape;
-        let range = PortRange { ip: Some(member.ip()), numbers: super::ports::RANGE };
-        Arc::make_mut(&mut options).public_ports = shape.public_ports.then_some(range);
-        let settings = Arc::new(Settings {
-            tokens,
-            node_id: self.node_name(name),
-            boot: self.instance_id(member),
-            limits: self.limits(),
-            log_requests: true,
-            shortcut_requests: shape.shortcut_requests,
-            drain_delay: shape.drain_delay.0,
-            grace_period: shape.grace_period.0,
-            write: Some(pico_io::admin::write),
-            redirect: shape.acme.then_some(PORTS[0].1),
-            ..self.access_settings(member)
-        });
-        let workers = shape.workers;
         let place = Place { process, address: Address::Node };
-        let among = (settings.boot != Boot(0)).then(|| Membership {
-            gossip: self.gossip_settings(member, name, foreign),
-            join: self.join(),
-            abort: false,
-        });
-        let assembly = Assembly {
-            workers,
-            settings: Arc::clone(&settings),
-            options,
-            membership: among,
-            storage,
-            acme: shape.acme && !foreign,
-            certificate_files: Arc::default(),
-            history: shape.history.then(super::history::options),
-            management: true,
-            endpoint_metrics: usize::MAX,
-            render: Renderer::Detailed(pico_io::admin::render),
-        };
         let mut restored = None;
         let mut machines = vec![self.world.add_machine(place, name, |seed, now| {
-            let mut node = assembly.control_plane(now, seed);
+            let mut node = Node::new(now, &config, seed);
             restored = node.take_revocation_update();
             node
         })];
         if let Some((verifier, update)) = verifier.zip(restored) {
             self.world.send(verifier, Message::Verifier(update));
         }
-        for id in (0..workers).map(WorkerId) {
+        for id in (0..config.workers).map(WorkerId) {
             let place = Place { process, address: Address::Worker(id) };
-            let make = |seed: &Seed, now| assembly.worker(now, id, seed);
+            let make = |seed: &Seed, now| Worker::new(now, id, &config, seed);
             machines.push(self.world.add_machine(place, &format!("{name}/{}", id.0), make));
         }
         // A node of another cluster that reuses the address does not accept clients or agents.
@@ -91,7 +57,7 @@ impl Run {
             let address = SocketAddr::new(member.ip(), number);
             self.world.listen(address, port, machines[1..].to_vec());
         }
-        if settings.boot != Boot(0) {
+        if config.membership.is_some() {
             self.world.listen(gossip_addr(member), Port::Gossip, machines[1..].to_vec());
             self.world.bind(gossip_addr(member), machines[0]);
             for machine in &machines {
@@ -99,19 +65,53 @@ impl Run {
             }
         }
         if !foreign {
-            self.start_access((member, process), name, &settings, &machines);
+            self.start_access((member, process), name, &config, &machines);
         }
-        if settings.public_url.is_some() {
+        if config.public_url.is_some() {
             self.start_resolver(process, name);
         }
-        if assembly.acme {
+        if config.acme {
             self.start_acme((member, process), name, &machines);
         }
         self.install_certificates(member, &machines[1..]);
-        if assembly.history.is_some() {
+        if config.history.is_some() {
             self.start_webhook(process, name, machines[0]);
         }
         machines
+    }
+
+    /// Returns the configuration of a node that starts now, without its tokens and storage.
+    fn node_config(&self, member: Member, name: &str, foreign: bool) -> NodeConfig {
+        let shape = &self.case.shape;
+        let mut config = NodeConfig::minimal();
+        config.node_id = self.node_name(name);
+        config.instance_id = self.instance_id(member);
+        if config.instance_id != Boot(0) {
+            let gossip = self.gossip_settings(member, name, foreign);
+            config.membership = Some(Membership { gossip, join: self.join(), abort: false });
+        }
+        config.workers = shape.workers;
+        config.limits = self.limits();
+        config.shortcut_requests = shape.shortcut_requests;
+        config.drain_delay = shape.drain_delay.0;
+        config.grace_period = shape.grace_period.0;
+        // The plans pause for minutes, and expect no timeout.
+        config.udp_idle_timeout = core::time::Duration::from_hours(24);
+        config.management = true;
+        config.endpoint_metrics = usize::MAX;
+        config.renderer = Renderer::Detailed(pico_io::admin::render);
+        if shape.public_ports {
+            config.public_ports = Some(PortRange::new(Some(member.ip()), super::ports::RANGE));
+        }
+        if shape.acme {
+            config.https_port = Some(PORTS[0].1);
+            config.acme = !foreign;
+        }
+        if shape.history {
+            config.history = Some(super::history::options());
+        }
+        self.configure_access(member, &mut config);
+        config
     }
 
     /// Starts a gossip-only node.

@@ -7,7 +7,7 @@ use pico_core::auth::Grant;
 use pico_core::host::{self, Port};
 use pico_core::id::Boot;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
-use pico_core::internal::server::{Message, Options, ToNode, ToWorker};
+use pico_core::internal::server::{Message, ToNode, ToWorker};
 use pico_core::note::TlsError;
 use pico_core::server::Settings;
 use pico_core::{Machine as _, Wall};
@@ -20,10 +20,10 @@ use std::collections::BTreeSet;
 fn rig() -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     let settings = Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() };
-    let mut options = Options::default();
-    options.fixed_ports.push(("[::]:5432".parse().unwrap(), "db".parse().unwrap()));
-    let rig = Rig::among(2, settings).with_details().with_history().with_options(options);
-    let mut rig = rig.reassembled(|node| node.endpoint_metrics = 1);
+    let rig = Rig::among(2, settings).with_details().with_history().reconfigured(|config| {
+        config.fixed_ports.push(("[::]:5432".parse().unwrap(), "db".parse().unwrap()));
+    });
+    let mut rig = rig.reconfigured(|node| node.endpoint_metrics = 1);
     let mut agent = Agent::online(&mut rig, 1, "a");
     for endpoint in ["a", "none"] {
         let fields = format!("Host: x\r\nX-Pico-Endpoint: {endpoint}\r\n\r\n");
@@ -297,11 +297,15 @@ const MANAGEMENT: [(&str, &str, &str); 33] = [
 #[test]
 fn management_requests_and_responses_match_the_openapi_schemas() {
     let rig = Rig::with(1, Settings { tokens: vec![Port::Admin], ..Settings::default() });
-    let mut options = pico_core::internal::server::Options::default();
-    let ip = Some([127, 0, 0, 1].into());
-    options.public_ports = Some(pico_core::internal::server::PortRange { ip, numbers: 9..=9 });
-    let mut rig =
-        rig.with_options(options).with_details().reassembled(|node| node.management = true);
+    let mut rig = rig
+        .reconfigured(|config| {
+            config.public_ports = Some(pico_core::internal::server::PortRange::new(
+                Some([127, 0, 0, 1].into()),
+                9..=9,
+            ));
+        })
+        .with_details()
+        .reconfigured(|node| node.management = true);
     rig.grant = Some(Grant { lasts: std::time::Duration::from_hours(1), ..Grant::default() });
     let wall = Wall::from_unix(1_800_000_000);
     rig.node.handle(rig.now, host::Input::Wall(wall));

@@ -510,7 +510,7 @@ fn latest_deletion_of_a_tenant_applies_after_a_partition() {
 
 #[test]
 fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_without_objects() {
-    let mut mesh = Mesh::with(&[-600, 0, 0], |assembly| assembly.management = true);
+    let mut mesh = Mesh::with(&[-600, 0, 0], |config| config.management = true);
     let records = node(5, &ALL).node.records().iter(Kind::TENANT).cloned().collect();
     mesh.nodes[0].write_to(Address::Node, Message::Node(ToNode::Restore(records)));
     let (_, problems) = mesh.request(0, "GET /status/problems");

@@ -129,9 +129,9 @@ fn forwarded_for_can_name_only_the_client_of_a_trusted_proxy() {
     let trusted_proxies =
         ["192.0.2.0/24", "10.0.0.0/8", "127.0.0.0/8"].map(|it| it.parse().unwrap());
     let settings = Settings { trusted_proxies: trusted_proxies.into(), ..Settings::default() };
-    let mut options = pico_core::internal::server::Options::default();
-    options.forwards_only_client = true;
-    let mut rig = Rig::with(1, settings).with_options(options);
+    let mut rig = Rig::with(1, settings).reconfigured(|config| {
+        config.forwards_only_client = true;
+    });
     let mut agent = Agent::online(&mut rig, 0, "a");
     for (chain, expected) in [
         ("198.51.100.9", "198.51.100.9"),

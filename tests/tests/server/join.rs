@@ -13,12 +13,11 @@ use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{Member, NodeId, Pace, State};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
 use pico_core::id::{AskId, Boot, ConnId, WorkerId};
-use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToWorker};
+use pico_core::internal::server::{Message, Node, NodeConfig, ToNode, ToWorker};
 use pico_core::note::{Gone, Missing, Note};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed};
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -43,9 +42,10 @@ impl Rig {
         let gossip = gossip_settings("me", Boot(1), "10.0.0.1:8004".parse().unwrap());
         let join = join.iter().map(|host| ((*host).to_owned(), 8004)).collect();
         let membership = Membership { gossip, join, abort };
-        let settings = Arc::new(Settings { boot: Boot(1), ..Settings::default() });
-        let assembly = Assembly { membership: Some(membership), ..Assembly::bare(1, settings) };
-        let node = assembly.control_plane(now, &Seed::from_u64(1));
+        let settings = Settings { boot: Boot(1), ..Settings::default() };
+        let mut config = NodeConfig::from(settings);
+        config.membership = Some(membership);
+        let node = Node::new(now, &config, &Seed::from_u64(1));
         let mut rig = Self {
             node,
             now,

@@ -21,7 +21,7 @@ pub(crate) fn node(number: u16) -> Rig {
 
 /// Restarts a node with the management API.
 pub(crate) fn managed(rig: Rig) -> Rig {
-    let mut rig = rig.with_details().reassembled(|node| node.management = true);
+    let mut rig = rig.with_details().reconfigured(|node| node.management = true);
     let lasts = Duration::from_hours(100_000);
     rig.grant = Some(Grant { name: "ann".into(), lasts, ..Grant::default() });
     set_clock(&mut rig, UNIX);

@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use pico_core::auth::Grant;
 use pico_core::gossip::wire::{Envelope, Message};
 use pico_core::host::{Fault, Input, Port};
-use pico_core::internal::server::Assembly;
+use pico_core::internal::server::NodeConfig;
 use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Wall};
 use serde_json::Value;
@@ -38,12 +38,12 @@ impl Mesh {
         Self::with(clocks, |_| {})
     }
 
-    pub(crate) fn with(clocks: &[i64], change: fn(&mut Assembly)) -> Self {
+    pub(crate) fn with(clocks: &[i64], change: fn(&mut NodeConfig)) -> Self {
         let start = |node: u16| {
             let own = Settings { tokens: vec![Port::Admin], ..settings(node) };
             let gossip = gossip_settings(&own.node_id, own.boot, address(node));
-            let rig = Rig::among(1, own).with_details().reassembled(change);
-            let mut rig = rig.reassembled(|it| it.membership.as_mut().unwrap().gossip = gossip);
+            let rig = Rig::among(1, own).with_details().reconfigured(change);
+            let mut rig = rig.reconfigured(|it| it.membership.as_mut().unwrap().gossip = gossip);
             rig.grant = Some(Grant { lasts: Duration::from_hours(1), ..Grant::default() });
             rig
         };

@@ -4,7 +4,7 @@ use crate::server::kit::gossip_settings;
 use core::time::Duration;
 use pico_core::host::{Action, Input};
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};
-use pico_core::internal::server::{Assembly, Message, Node, ToNode};
+use pico_core::internal::server::{Message, Node, NodeConfig, ToNode};
 use pico_core::note::{Gone, Note};
 use pico_core::routing::{Change, Place, Upstream};
 use pico_core::server::{Membership, Settings};
@@ -12,7 +12,6 @@ use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::case::{Case, Fault, Load, Shape, Span, Traffic};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
-use std::sync::Arc;
 
 fn drain(node: &mut Node) -> Vec<Action<Message>> {
     std::iter::from_fn(|| node.poll()).collect()
@@ -32,8 +31,7 @@ fn a_tunnel() -> Message {
 
 #[test]
 fn node_emits_no_actions_after_shutdown() {
-    let mut node =
-        Assembly::bare(1, Arc::default()).control_plane(Instant::ZERO, &Seed::from_u64(1));
+    let mut node = Node::new(Instant::ZERO, &NodeConfig::minimal(), &Seed::from_u64(1));
     drain(&mut node);
     tell(&mut node, Message::Node(ToNode::Drain));
     tell(&mut node, Message::Node(ToNode::Idle(WorkerId(0))));
@@ -49,11 +47,12 @@ fn node_emits_no_actions_after_shutdown() {
 fn tick_leaves_no_expired_deadline() {
     let gossip = gossip_settings("one", Boot(1), ([10, 0, 0, 1], 8004).into());
     let join = vec![("nodes.test".to_owned(), 8004)];
-    let settings = Arc::new(Settings { boot: Boot(1), ..Settings::default() });
+    let settings = Settings { boot: Boot(1), ..Settings::default() };
     let membership = Membership { gossip, join, abort: false };
     let mut now = Instant::ZERO;
-    let assembly = Assembly { membership: Some(membership), ..Assembly::bare(1, settings) };
-    let mut node = assembly.control_plane(now, &Seed::from_u64(1));
+    let mut config = NodeConfig::from(settings);
+    config.membership = Some(membership);
+    let mut node = Node::new(now, &config, &Seed::from_u64(1));
     for _ in 0..100 {
         node.tick(now);
         let due = node.deadline().expect("a deadline for the next DNS lookup");

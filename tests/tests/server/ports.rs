@@ -9,7 +9,7 @@ use crate::server::management_kit::{
 };
 use pico_core::event::Event;
 use pico_core::host::{Host as _, Port};
-use pico_core::internal::server::{Options, PortRange};
+use pico_core::internal::server::PortRange;
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use serde_json::{Value, json};
@@ -21,9 +21,9 @@ const MONTH: u64 = 30 * 24 * 60 * 60;
 fn ported(number: u16, last: u16) -> Rig {
     let public_url = PublicUrl::parse("https://*.pico.test");
     let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(number) };
-    let mut options = Options::default();
-    options.public_ports = Some(PortRange { ip: Some([127, 0, 0, 1].into()), numbers: 100..=last });
-    managed(Rig::with(2, settings).with_options(options))
+    managed(Rig::with(2, settings).reconfigured(|config| {
+        config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 100..=last));
+    }))
 }
 
 fn reserve(rig: &mut Rig, tenant: &str, count: usize) -> (u16, Value) {

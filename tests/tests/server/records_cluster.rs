@@ -16,12 +16,11 @@ use pico_core::internal::admin::Response;
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::Enforced;
-use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{Message, Node, NodeConfig, ToNode, ToVerifier, ToWorker};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed, Wall};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::time::Duration;
 
 /// Nodes on a network without delay. A node's number is its port and its instance ID.
@@ -77,11 +76,12 @@ impl Net {
         let management = self.management;
         membership.gossip.keys =
             management.then(|| gossip::Key::new([7; 32])).into_iter().collect();
-        let settings = Arc::new(Settings { tokens: vec![Port::Proxy], ..Settings::default() });
+        let settings = Settings { tokens: vec![Port::Proxy], ..Settings::default() };
         let rng = Seed::from_u64(node.into());
-        let assembly =
-            Assembly { membership: Some(membership), management, ..Assembly::bare(1, settings) };
-        self.nodes.insert(node, assembly.control_plane(self.now(), &rng));
+        let mut config = NodeConfig::from(settings);
+        config.membership = Some(membership);
+        config.management = management;
+        self.nodes.insert(node, Node::new(self.now(), &config, &rng));
     }
 
     fn handle(&mut self, node: u16, input: Input<Message>) {

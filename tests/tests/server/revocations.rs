@@ -8,7 +8,7 @@ use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{AskId, WorkerId};
 use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
-use pico_core::internal::server::{Assembly, Message, Node, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{Message, Node, NodeConfig, ToNode, ToVerifier, ToWorker};
 use pico_core::server::status::{Inquiry, Query};
 use pico_core::server::{self, Letter, Settings};
 use pico_core::{Instant, Machine as _, Wall};
@@ -59,8 +59,8 @@ fn changes(messages: &[Message]) -> Vec<Change> {
 }
 
 fn control_plane(tokens: &[Port]) -> Node {
-    let assembly = Assembly::bare(1, Arc::new(settings(tokens)));
-    assembly.control_plane(Instant::ZERO, &pico_core::Seed::from_u64(1))
+    let config = NodeConfig::from(settings(tokens));
+    Node::new(Instant::ZERO, &config, &pico_core::Seed::from_u64(1))
 }
 
 #[test]

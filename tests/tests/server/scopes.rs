@@ -11,7 +11,7 @@ use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::Role;
 use pico_core::internal::history::{Cause, Input, Observation, Stranger};
-use pico_core::internal::server::{Message, Options, PortRange, ToNode};
+use pico_core::internal::server::{Message, PortRange, ToNode};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use serde_json::{Value, json};
@@ -87,11 +87,11 @@ fn routes() -> impl Iterator<Item = (&'static str, &'static str, For)> {
 fn node() -> Rig {
     let public_url = PublicUrl::parse("https://*.pico.test");
     let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(0) };
-    let mut options = Options::default();
-    options.tenant_api = true;
-    options.public_ports = Some(PortRange { ip: Some([10, 0, 0, 1].into()), numbers: 100..=101 });
-    options.fixed_ports.push((([10, 0, 0, 1], 5432).into(), id("acme-db")));
-    managed(Rig::with(1, settings).with_history().with_options(options))
+    managed(Rig::with(1, settings).with_history().reconfigured(|config| {
+        config.tenant_api = true;
+        config.public_ports = Some(PortRange::new(Some([10, 0, 0, 1].into()), 100..=101));
+        config.fixed_ports.push((([10, 0, 0, 1], 5432).into(), id("acme-db")));
+    }))
 }
 
 /// Creates a tenant if necessary, and returns a new token of it.
@@ -347,7 +347,7 @@ fn api_is_served_only_if_enabled_and_at_hosts_without_an_endpoint() {
         assert!(!is_served(&mut rig, host), "{host}");
         assert_eq!(agent.called(&mut rig).1.target(), b"/pico/v1/api/");
     }
-    assert!(!is_served(&mut rig.with_options(Options::default()), "pico.test"));
+    assert!(!is_served(&mut rig.reconfigured(|config| config.tenant_api = false), "pico.test"));
 }
 
 /// Encodes the headers of an HTTP/2 request for the API.

@@ -11,7 +11,6 @@ use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
 use pico_core::head::RequestHead;
 use pico_core::host::Port;
 use pico_core::http2::client as http2;
-use pico_core::internal::server::Options;
 use pico_core::routing::{Hosts, PublicUrl};
 use pico_core::server::Settings;
 use pico_core::{Limits, Machine as _};
@@ -153,9 +152,9 @@ fn http2_requests_get_the_same_routing_and_vary_header() {
 #[test]
 fn a_disabled_endpoint_header_has_no_effect() {
     let rig = || {
-        let mut options = Options::default();
-        options.ignore_endpoint_header = true;
-        Rig::with(1, Settings { agents_at_proxy: true, ..public() }).with_options(options)
+        Rig::with(1, Settings { agents_at_proxy: true, ..public() }).reconfigured(|config| {
+            config.ignore_endpoint_header = true;
+        })
     };
     let head = |path, host| format!("GET {path} HTTP/1.1\r\nHost: {host}\r\nX-Pico-Endpoint: web");
     assert_eq!(reached(rig(), &head("/", "www.example.com")), "site");

@@ -30,7 +30,7 @@ impl Site {
     }
 
     pub(crate) fn on(rig: Rig, domains: &[&str]) -> Self {
-        let rig = rig.reassembled(|node| node.acme = true);
+        let rig = rig.reconfigured(|node| node.acme = true);
         let options = acme::Options::new("https://ca.example.org/dir".into(), "pico".into());
         let manager = Manager::new(
             options,

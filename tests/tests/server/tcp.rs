@@ -15,7 +15,7 @@ use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
 use pico_core::head::ResponseHead;
 use pico_core::host::{Address, ConnectionInfo, Host as _, Port};
 use pico_core::id::StreamId;
-use pico_core::internal::server::{Message, Options, ToNode};
+use pico_core::internal::server::{Message, ToNode};
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::Hosts;
@@ -241,9 +241,10 @@ fn a_node_without_authentication_refuses_a_private_endpoint() {
 /// Accepts a connection on a fixed port from an address in the network of the layer 4 proxies.
 /// `proxy` is the sender of a PROXY protocol header that named this address.
 fn through_layer4_proxy(proxy: Option<&str>) -> (Rig, Agent, At) {
-    let (mut options, mut info) = (Options::default(), ConnectionInfo::default());
-    options.layer4_proxies.push("192.0.2.0/24".parse().unwrap());
-    let mut rig = Rig::new(1).with_options(options);
+    let mut info = ConnectionInfo::default();
+    let mut rig = Rig::new(1).reconfigured(|config| {
+        config.layer4_proxies.push("192.0.2.0/24".parse().unwrap());
+    });
     let agent = Agent::online(&mut rig, 0, "a/tcp");
     rig.notes.clear();
     (info.endpoint, info.proxy) = ("a".parse().ok(), proxy.map(|it| it.parse().unwrap()));
@@ -326,9 +327,9 @@ fn tcp_reset_is_propagated_in_both_directions() {
 #[test]
 fn backpressure_reaches_both_ends_and_only_a_configured_timeout_ends_a_connection() {
     for timeout in [None, Some(Duration::from_mins(30))] {
-        let mut options = Options::default();
-        options.tcp_idle_timeout = timeout;
-        let mut rig = Rig::new(1).with_options(options);
+        let mut rig = Rig::new(1).reconfigured(|config| {
+            config.tcp_idle_timeout = timeout;
+        });
         let mut agent = Agent::online(&mut rig, 0, "a/tcp");
         let client = direct(&mut rig);
         let stream = accept(&mut rig, &mut agent);

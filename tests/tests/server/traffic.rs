@@ -429,7 +429,7 @@ fn endpoints_are_searched_sorted_and_paged() {
 fn metrics_by_endpoint_are_optional_and_limited() {
     let scrape = |limit| {
         let rig = Rig::with(1, settings(0)).with_details();
-        let rig = rig.reassembled(|node| node.endpoint_metrics = limit);
+        let rig = rig.reconfigured(|node| node.endpoint_metrics = limit);
         let mut site = Site::on(rig, &["a", "b", "c"]);
         site.send("invented", "any");
         site.pass(SECOND);

@@ -186,7 +186,7 @@ pub(super) fn deliver(from: &mut Rig, number: u16, to: &mut Rig) {
 }
 
 fn member(number: u16) -> Rig {
-    managed(Rig::among(2, stops_at_once(number)).reassembled(|node| {
+    managed(Rig::among(2, stops_at_once(number)).reconfigured(|node| {
         let membership = node.membership.as_mut().unwrap();
         membership.gossip.addr = address(number);
         membership.gossip.keys = Ring::from_iter([Key::new([1; 32])]);

@@ -12,10 +12,9 @@ use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::Boot;
 use pico_core::internal::rules::{Authentication, NetworkSet, Rule, Rules};
-use pico_core::internal::server::Options;
+use pico_core::internal::server::NodeConfig;
 use pico_core::quotas::Quota;
 use pico_core::routing::Hosts;
-use pico_core::server::Settings;
 use pico_sim::case::{QUOTAS, TcpWay};
 use pico_sim::table;
 use std::sync::Arc;
@@ -80,17 +79,18 @@ struct Guarded {
 
 impl Guarded {
     fn new(guard: &str, way: &str) -> Self {
-        let mut settings = Settings { boot: Boot(1), agents_at_proxy: true, ..Settings::default() };
-        settings.write = Some(pico_shell::admin::write);
-        let (mut options, mut grant) = (Options::default(), None);
-        options.tenant_api = true;
+        let mut grant = None;
+        let mut config = NodeConfig::minimal();
+        config.instance_id = Boot(1);
+        config.agents_on_proxy_port = true;
+        config.tenant_api = true;
         let all = EndpointPattern::parse("*").unwrap();
         let mut rule = Rule::new(all.clone(), Authentication::Token);
         match guard {
-            "proxy.auth.keys-file" => settings.tokens.push(Port::Proxy),
-            "upstream.auth.keys-file" => settings.tokens.push(Port::Upstream),
-            "admin.auth.keys-file" => settings.tokens.push(Port::Admin),
-            "admin.allowed-hosts" => options.admin_hosts = Some(Vec::new()),
+            "proxy.auth.keys-file" => config.token_ports.push(Port::Proxy),
+            "upstream.auth.keys-file" => config.token_ports.push(Port::Upstream),
+            "admin.auth.keys-file" => config.token_ports.push(Port::Admin),
+            "admin.allowed-hosts" => config.admin_hosts = Some(Vec::new()),
             "networks" => rule.networks.push("198.51.100.0/24".parse().unwrap()),
             "deny-networks" => {
                 rule.networks.push("0.0.0.0/0".parse().unwrap());
@@ -108,8 +108,8 @@ impl Guarded {
             _ => {
                 let quota = QUOTAS.into_iter().find(|quota| quota.key() == guard);
                 let quota = quota.unwrap_or_else(|| panic!("no test exercises {guard}"));
-                (settings.quotas.most, settings.quotas.workers) = ([(quota, 1)].into(), 1);
-                settings.tokens = vec![Port::Proxy, Port::Upstream];
+                (config.quotas.most, config.quotas.workers) = ([(quota, 1)].into(), 1);
+                config.token_ports = vec![Port::Proxy, Port::Upstream];
                 if matches!(way, "fixed" | "udp" | "passthrough") {
                     rule.authentication = Authentication::Public;
                 }
@@ -118,8 +118,8 @@ impl Guarded {
             }
         }
         rule.passthrough = guard == "passthrough" || way == "passthrough";
-        settings.endpoints = Arc::new(Rules::new(vec![rule], Hosts::default()).into());
-        let mut rig = Rig::with(1, settings).with_options(options);
+        config.rules = Arc::new(Rules::new(vec![rule], Hosts::default()));
+        let mut rig = Rig::of(config).with_details();
         rig.grant = grant;
         Self { rig, varies_endpoint: guard == Quota::TokenEndpoints.key(), attempts: 0 }
     }
@@ -235,12 +235,9 @@ fn forwarded_address_is_trusted_from_http_proxies_but_not_from_layer4_proxies() 
     for way in ["http1", "http2", "connect", "websocket"] {
         for is_http in [false, true] {
             let mut node = Guarded::new("networks", way);
-            node.rig = node.rig.reassembled(|node| {
-                let list = if is_http {
-                    &mut Arc::make_mut(&mut node.settings).trusted_proxies
-                } else {
-                    &mut Arc::make_mut(&mut node.options).layer4_proxies
-                };
+            node.rig = node.rig.reconfigured(|node| {
+                let list =
+                    if is_http { &mut node.trusted_proxies } else { &mut node.layer4_proxies };
                 list.push("192.0.2.7/32".parse().unwrap());
             });
             assert_eq!(node.admits(Port::Proxy, way), is_http, "{way}");

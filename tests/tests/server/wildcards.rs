@@ -8,7 +8,7 @@ use crate::server::management_kit::{call, managed, ok};
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::domains::Answer;
-use pico_core::internal::server::{Message, Options, ToNode};
+use pico_core::internal::server::{Message, ToNode};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use serde_json::{Value, json};
@@ -20,10 +20,10 @@ const TARGET: &str = "home.example.org._acme-challenge.pico.example.org";
 fn node(has_responder: bool) -> Rig {
     let public_url = PublicUrl::parse("https://*.pico.example.org");
     let settings = Settings { tokens: vec![Port::Admin], public_url, ..settings(0) };
-    let mut options = Options::default();
-    options.acme_domains = vec!["login.example.org".into(), "*.alt.example.org".into()];
-    options.challenge_zone = has_responder.then(|| "_acme-challenge.pico.example.org".into());
-    let mut rig = managed(Rig::with(1, settings).with_options(options));
+    let mut rig = managed(Rig::with(1, settings).reconfigured(|config| {
+        config.acme_domains = vec!["login.example.org".into(), "*.alt.example.org".into()];
+        config.challenge_zone = has_responder.then(|| "_acme-challenge.pico.example.org".into());
+    }));
     ok(&mut rig, "PUT /tenants/acme", "");
     ok(&mut rig, "PUT /tenants/bob", "");
     rig

@@ -38,7 +38,7 @@ use pico_core::Limits;
 use pico_core::gossip::{self, Pace, Ring};
 use pico_core::host::Port;
 use pico_core::internal::challenges::DNS_CONNECTIONS_MAX;
-use pico_core::internal::server::{ErrorPage, Options};
+use pico_core::internal::server::{ErrorPage, NodeConfig};
 use pico_core::quotas::Quota;
 use pico_core::server::Settings;
 use std::mem;
@@ -125,9 +125,9 @@ pub struct Server {
     pub logs: Logs,
     /// Settings for the node's state machines.
     pub node: Settings,
-    pub(crate) options: Options,
-    /// The maximum number of endpoints with metrics of their own.
-    pub(crate) endpoint_metrics: usize,
+    /// The settings for which the released `node` has no field. [`Self::node_config`] merges both,
+    /// and ignores the fields here that `node` also has.
+    pub(crate) options: NodeConfig,
     limits: Limits,
 }
 
@@ -177,6 +177,16 @@ impl Server {
             usize::try_from(share.saturating_sub(RESERVED_FDS)).unwrap_or(usize::MAX).max(16);
         self.limits.connections = self.limits.connections.min(most);
         self.node.limits = Arc::new(self.limits.clone());
+    }
+
+    /// Returns the configuration of the node's state machines, without the parts that exist only
+    /// once the node starts: its membership, storage, certificates and renderer.
+    pub(crate) fn node_config(&self) -> NodeConfig {
+        let mut config = self.node.clone().into_config(self.options.clone());
+        config.workers = self.workers;
+        config.management = true;
+        config.history = self.history.options();
+        config
     }
 
     /// Protects the loopback ports against DNS rebinding, by restricting the host names that they
@@ -288,9 +298,6 @@ impl Default for Server {
         let all = |port| SocketAddr::from(([0_u16; 8], port));
         let loopback = |port| SocketAddr::from(([127, 0, 0, 1], port));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        let mut options = Options::default();
-        options.udp_idle_timeout = Some(pico_core::internal::udp::IDLE_TIMEOUT);
-        options.udp_reply_rate = pico_core::internal::udp::Flows::REPLY_RATE;
         Self {
             proxy: all(8001),
             redirect: None,
@@ -334,8 +341,7 @@ impl Default for Server {
             error_page: None,
             logs: Logs::default(),
             node: Settings { via: false, ..Settings::default() },
-            options,
-            endpoint_metrics: 0,
+            options: NodeConfig::minimal(),
             limits: Limits::default(),
         }
     }

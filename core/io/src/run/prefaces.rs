@@ -5,9 +5,8 @@ use crate::transport::wire::preface::{
     FixedEndpoint, Passthrough, Preface, ProxyHeader, ProxyProtocol,
 };
 use pico_core::host::Port;
-use pico_core::internal::server::Options;
+use pico_core::internal::server::NodeConfig;
 use pico_core::routing::EndpointId;
-use pico_core::server::Settings;
 use std::sync::Arc;
 
 /// Adds the prefaces that the configuration requires to a worker's transports.
@@ -16,14 +15,13 @@ use std::sync::Arc;
 /// protocol. The fixed ports must be the worker's first listeners, in the same order.
 pub fn install(
     mut wires: Wires,
-    node: &Settings,
-    options: &Options,
+    config: &NodeConfig,
     proxy_protocol: ProxyProtocol,
     fixed_ports: Vec<(EndpointId, bool)>,
     passthrough: Arc<Passthrough>,
 ) -> Wires {
-    let connections = node.limits.connections;
-    let proxies = options.layer4_networks(node);
+    let connections = config.limits.connections;
+    let proxies = config.layer4_networks();
     let header = |name| -> Arc<dyn Preface> { Arc::new(ProxyHeader::new(name, proxies.to_vec())) };
     for (port, name, enabled) in [
         (Port::Proxy, "proxy", proxy_protocol.proxy),

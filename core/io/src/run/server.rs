@@ -27,7 +27,9 @@ use pico_core::id::{Boot, WorkerId};
 use pico_core::internal::admin::Renderer;
 use pico_core::internal::history::{self, Delivery};
 use pico_core::internal::records::Record;
-use pico_core::internal::server::{Assembly, Message, Stored, ToNode, ToVerifier};
+use pico_core::internal::server::{
+    Message, Node, NodeConfig, StoredState, ToNode, ToVerifier, Worker,
+};
 use pico_core::note::Note;
 use pico_core::server::Membership;
 use std::io;
@@ -134,7 +136,6 @@ impl Plan {
         let boot = Boot(seed.fork("boot").roll().long().max(1));
         server.node.boot = boot;
         server.restrict_hosts();
-        server.node.write = Some(admin::write);
         server.node.about.started_ms = Clock::milliseconds_since_1970();
         if !server.named {
             server.node.node_id = format!("pico-{:08x}", boot.0 >> 32);
@@ -151,7 +152,7 @@ impl Plan {
         }
         Ok(Self {
             wires: Wires::of(&server.ring, &server.cluster, seed.clone()),
-            passthrough: Arc::new(Passthrough::new(&server.node)),
+            passthrough: Arc::new(Passthrough::new(&server.node_config())),
             server,
             clock,
             post,
@@ -236,8 +237,8 @@ impl Plan {
             Invites::new(&self.server, self.proxy.local_addr()?, self.upstream.local_addr()?);
         let invites = Arc::new(invites);
         self.server.options.invites = Some(Arc::<Invites>::clone(&invites));
-        let (assembly, writer) = self.assemble()?;
-        let mut node = assembly.control_plane(self.clock.now(), &self.seed.fork("node"));
+        let (config, writer) = self.configure()?;
+        let mut node = Node::new(self.clock.now(), &config, &self.seed.fork("node"));
         // The verifier must have the revocations before any worker can send it a token.
         if let Some(update) = node.take_revocation_update() {
             self.post.to_verifier(update);
@@ -252,22 +253,22 @@ impl Plan {
             passthrough: Arc::clone(&self.passthrough),
         };
         let post = dispatch::for_node(self.post.clone(), self.clock, recipients);
-        for (port, worker) in self.udp.drain(..).zip((0..assembly.workers).cycle()) {
+        for (port, worker) in self.udp.drain(..).zip((0..config.workers).cycle()) {
             if let Some(mailbox) = post.mailbox(Address::Worker(WorkerId(worker))) {
                 mailbox.add_udp_port(port);
             }
         }
-        let workers = (0..assembly.workers).map(WorkerId).map(|id| {
-            let worker = assembly.worker(self.clock.now(), id, &self.seed);
-            Ok((worker, self.wiring(&post, Address::Worker(id))?))
+        let workers = (0..config.workers).map(WorkerId).map(|id| {
+            let worker = Worker::new(self.clock.now(), id, &config, &self.seed);
+            Ok((worker, self.wiring(&config, &post, Address::Worker(id))?))
         });
         let mut workers = workers.collect::<io::Result<Vec<_>>>()?;
         let first = workers.remove(0);
         let datagrams = Some(self.gossip.1.try_clone()?);
-        let node = (node, Wiring { datagrams, ..self.wiring(&post, Address::Node)? });
+        let node = (node, Wiring { datagrams, ..self.wiring(&config, &post, Address::Node)? });
         let verifier = self.verifier::<P>()?;
-        let files = Arc::clone(&assembly.certificate_files);
-        drop(assembly);
+        let files = Arc::clone(&config.certificate_files);
+        drop(config);
         let (wires, mailboxes) = (self.wires.clone(), self.post.clone());
         let watcher = node_files::watch(&self.server, wires, mailboxes, files, invites, login)?;
         let acme = self.acme.take().map(|acme| {
@@ -303,32 +304,26 @@ impl Plan {
         verifier.join().map(|_| ())
     }
 
-    /// Describes the node to core, and starts the thread that writes its state, if it keeps any.
-    fn assemble(&mut self) -> io::Result<(Assembly, Option<Writer>)> {
+    /// Completes the node's configuration, and starts the thread that writes its state, if it
+    /// keeps any.
+    fn configure(&mut self) -> io::Result<(NodeConfig, Option<Writer>)> {
+        let mut config = self.server.node_config();
+        config.membership = Some(self.membership.clone());
+        config.acme = self.acme.is_some();
+        config.certificate_files = Arc::new(node_files::file_rows(&self.server.tls_ports));
+        config.renderer = Renderer::Detailed(admin::render);
+
         let (dir, records) = self.state.take().unzip();
-        let (server, post) = (&mut self.server, self.post.clone());
-        let file = server.revocations.take();
-        let storage = (dir.is_some() || file.is_some()).then(|| Stored {
-            wall: Clock::wall(),
-            records: records.unwrap_or_default(),
-            revocations: file.iter().flat_map(RevocationsFile::entries).cloned().collect(),
-        });
+        let file = self.server.revocations.take();
+        if dir.is_none() && file.is_none() {
+            return Ok((config, None));
+        }
+        let records = records.unwrap_or_default();
+        let revocations = file.iter().flat_map(RevocationsFile::entries).cloned().collect();
+        config.storage = Some(StoredState::new(Clock::wall(), records, revocations));
+        let post = self.post.clone();
         let report = move |success| post.to_node(ToNode::Stored(success));
-        let writer = storage.is_some().then(|| Writer::start(dir, file, report)).transpose()?;
-        let assembly = Assembly {
-            workers: server.workers,
-            settings: Arc::new(server.node.clone()),
-            options: Arc::new(server.options.clone()),
-            membership: Some(self.membership.clone()),
-            storage,
-            acme: self.acme.is_some(),
-            certificate_files: Arc::new(node_files::file_rows(&server.tls_ports)),
-            history: server.history.options(),
-            management: true,
-            endpoint_metrics: server.endpoint_metrics,
-            render: Renderer::Detailed(admin::render),
-        };
-        Ok((assembly, writer))
+        Ok((config, Some(Writer::start(dir, file, report)?)))
     }
 
     /// Starts the threads that send the webhook's requests, if there is a webhook.
@@ -356,7 +351,12 @@ impl Plan {
 
     /// Builds the sockets and transports for one state machine. Every worker listens on the proxy,
     /// upstream and gossip ports. Only the first worker listens on the admin port.
-    fn wiring(&self, post: &Post<Message>, me: Address) -> io::Result<Wiring<Message>> {
+    fn wiring(
+        &self,
+        config: &NodeConfig,
+        post: &Post<Message>,
+        me: Address,
+    ) -> io::Result<Wiring<Message>> {
         let mut ports = Vec::new();
         if let Address::Worker(worker) = me {
             // Fixed ports count as listeners of the proxy port, and so share its limits and drain.
@@ -374,12 +374,13 @@ impl Plan {
         }
         let at = u64::try_from(mailbox_index(me)).unwrap_or(u64::MAX);
         let seed = self.seed.fork_at("wires", at);
-        let (tls_ports, limits) = (self.server.tls_ports.clone(), &self.server.node.limits);
-        let wires = self.wires.fork(seed).secured(tls_ports, limits.connections);
-        let Server { node, options, proxy_protocol, fixed_ports, .. } = &self.server;
-        let fixed = fixed_ports.iter().map(|it| (it.endpoint.clone(), it.proxy_protocol)).collect();
+        let tls_ports = self.server.tls_ports.clone();
+        let wires = self.wires.fork(seed).secured(tls_ports, config.limits.connections);
+        let Server { proxy_protocol, fixed_ports, .. } = &self.server;
+        let fixed =
+            fixed_ports.iter().map(|port| (port.endpoint.clone(), port.proxy_protocol)).collect();
         let passthrough = Arc::clone(&self.passthrough);
-        let wires = prefaces::install(wires, node, options, *proxy_protocol, fixed, passthrough);
+        let wires = prefaces::install(wires, config, *proxy_protocol, fixed, passthrough);
         let notes = Arc::clone(&self.notes);
         Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, post, me) })
     }

@@ -75,7 +75,7 @@ impl Intake {
         }
         // A credential is verified even if the port requires no token.
         let token = match find_credential(&head.fields, self.port) {
-            Some(_) if admission.settings.tokens.is_empty() => {
+            Some(_) if admission.config.token_ports.is_empty() => {
                 return refuse(Reason::Unauthenticated, NO_VERIFIER);
             }
             Some(token) => Ok(Some(token)),

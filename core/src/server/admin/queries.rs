@@ -11,8 +11,8 @@ use crate::cluster::api::Absence;
 use crate::cluster::gossip::State;
 use crate::server::cluster_query::response::Missing;
 use crate::server::cluster_query::{ClusterJob, Job, Refusal};
+use crate::server::config::NodeConfig;
 use crate::server::node::revocations::Edit;
-use crate::server::settings::Settings;
 use crate::server::status::query::Tallies;
 
 /// The queries in progress on a node.
@@ -24,7 +24,7 @@ pub(in crate::server) struct Queries {
     requests: usize,
     tallies: Tallies,
     workers: u16,
-    settings: Arc<Settings>,
+    config: Arc<NodeConfig>,
     actions: VecDeque<Action>,
 }
 
@@ -92,9 +92,9 @@ enum Local {
 }
 
 impl Queries {
-    pub(in crate::server) fn new(workers: u16, settings: Arc<Settings>) -> Self {
+    pub(in crate::server) fn new(workers: u16, config: Arc<NodeConfig>) -> Self {
         let (open, tallies, actions) = Default::default();
-        Self { open, started: 0, requests: 0, tallies, workers, settings, actions }
+        Self { open, started: 0, requests: 0, tallies, workers, config, actions }
     }
 
     fn start(&mut self, now: Instant, request: Arc<Request>, mut members: Vec<Member>) {
@@ -104,14 +104,14 @@ impl Queries {
         let is_wanted = |name: &String| only.as_ref().is_none_or(|only| only == name);
         let asks_peers = job.is_cluster_wide() && !request.is_from_peer();
         members.retain(|(name, .., state)| asks_peers && is_wanted(name) && *state != State::Left);
-        let is_local = is_wanted(&self.settings.node_id);
+        let is_local = is_wanted(&self.config.node_id);
         if job.is_cluster_wide() && !self.has_slot(&request) {
             return self.refuse(request.id, Reason::Overloaded);
         } else if !is_local && members.is_empty() {
             return self.refuse(request.id, Reason::UnknownNode);
         }
         self.started += 1;
-        let (id, limits) = (self.started, &self.settings.limits);
+        let (id, limits) = (self.started, &self.config.limits);
         let workers = if is_local && job.asks_workers() { self.workers } else { 0 };
         let ask = |worker| Action::AskWorker(WorkerId(worker), id, Arc::clone(&request));
         self.actions.extend((0..workers).map(ask));
@@ -149,7 +149,7 @@ impl Queries {
     fn advance(&mut self, now: Instant, id: u64, query: &mut Query) -> bool {
         match core::mem::replace(&mut query.local, Local::Node) {
             Local::Workers(job, silent, due) if silent == 0 || due <= now => {
-                let node = (silent > 0).then(|| self.settings.node_id.clone());
+                let node = (silent > 0).then(|| self.config.node_id.clone());
                 query.missing.extend(node.map(|node| (node, Absence::Partial)));
                 self.actions.push_back(Action::AskNode(id, Arc::clone(&query.request), job));
             }
@@ -165,7 +165,7 @@ impl Queries {
             && let Some((node, boot, addr, state)) = query.queued.pop_front()
         {
             // A node that has probably failed must not delay every query by the full timeout.
-            let soon = now + self.settings.limits.status_timeout;
+            let soon = now + self.config.limits.status_timeout;
             let due = if state == State::Suspect { soon.min(query.due) } else { query.due };
             query.asked.insert(node.clone(), (node.clone(), boot, addr, state));
             self.requests += 1;
@@ -182,9 +182,10 @@ impl Queries {
         self.actions.push_back(match job {
             Job::Cluster(job) => Action::Finish(request, job, missing),
             Job::Status(status) if let Some(edit) = status.edit() => Action::Revoke(request, edit),
-            Job::Status(status) => {
-                Action::Respond(request.id, status.finish(&mut self.tallies, self.settings.about))
-            }
+            Job::Status(status) => Action::Respond(
+                request.id,
+                status.finish(&mut self.tallies, self.config.build_info),
+            ),
         });
     }
 }

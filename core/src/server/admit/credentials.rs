@@ -87,7 +87,7 @@ impl Admission {
                 .ok_or(Refusal::ByRule((Reason::Unauthenticated, None)));
         }
         if matches!(required, Credentials::NotRequired)
-            && self.settings.tokens.contains(&Port::Upstream)
+            && self.config.token_ports.contains(&Port::Upstream)
             && let Some(Ok(token)) =
                 [TOKEN_FIELD, AUTHORIZATION].iter().find_map(|it| Token::find(fields, it))
         {
@@ -122,7 +122,7 @@ impl Admission {
             },
             Authentication::Login(_) => {
                 // The verifier has the keys of the upstream port if the proxy port has none.
-                let can_verify = self.settings.tokens.iter().any(|port| *port != Port::Admin);
+                let can_verify = self.config.token_ports.iter().any(|port| *port != Port::Admin);
                 Ok(match find_token(Port::Proxy, fields, known).ok().filter(|_| can_verify) {
                     Some(token) if fields.get(TOKEN_FIELD).is_some() => Credentials::Token(token),
                     token => Credentials::Login(token),

@@ -27,7 +27,7 @@ impl Admission {
     /// Returns the node's own response if the request is for the ACME challenge path of a name with
     /// an automatic certificate.
     pub(in crate::server) fn challenge(&self, head: &RequestHead) -> Option<Result<Reply, Reason>> {
-        let public = self.settings.public_url.as_ref();
+        let public = self.config.public_url.as_ref();
         // A service behind TLS passthrough needs a certificate of its own.
         let is_exempt = |host: &str| self.snapshot.rules.select_passthrough(public, host).is_some();
         Some(match self.snapshot.challenges.as_ref()?.decide(head, is_exempt)? {
@@ -39,7 +39,7 @@ impl Admission {
     /// Returns the endpoint that a request selects by its header or else by its host.
     pub(in crate::server) fn endpoint(&self, head: &RequestHead) -> Result<EndpointId, Reason> {
         let named =
-            endpoint_by_header(&head.fields).filter(|_| !self.options.ignore_endpoint_header);
+            endpoint_by_header(&head.fields).filter(|_| !self.config.ignore_endpoint_header);
         named.unwrap_or_else(|| self.endpoint_by_host(head))
     }
 
@@ -47,7 +47,7 @@ impl Admission {
         &self,
         head: &RequestHead,
     ) -> Result<EndpointId, Reason> {
-        endpoint_by_host(&self.snapshot.rules.hosts, self.settings.public_url.as_ref(), head)
+        endpoint_by_host(&self.snapshot.rules.hosts, self.config.public_url.as_ref(), head)
     }
 
     /// Checks that the connection is within the connection limit and its address's quota.
@@ -87,7 +87,7 @@ impl Admission {
         head: &RequestHead,
         peer: IpAddr,
     ) -> Result<(), Refusal> {
-        let check = |rule: &Rule| rule.check_client(self.settings.client(peer, &head.fields));
+        let check = |rule: &Rule| rule.check_client(self.config.client_address(peer, &head.fields));
         self.snapshot.rules.bans(endpoint).chain(rule).try_for_each(check).map_err(Refusal::ByRule)
     }
 
@@ -105,8 +105,8 @@ impl Admission {
         fields: &Fields,
         peer: IpAddr,
     ) -> Option<IpAddr> {
-        self.settings.quotas.get(Quota::AddressRequests)?;
-        Some(self.settings.client(peer, fields).unwrap_or(peer))
+        self.config.quotas.get(Quota::AddressRequests)?;
+        Some(self.config.client_address(peer, fields).unwrap_or(peer))
     }
 }
 

@@ -57,7 +57,7 @@ impl Admission {
         if !(may_be_reserved || has_cookie || is_navigation(&head.fields)) {
             return None;
         }
-        let visit = self.settings.public_url.as_ref().and_then(|public| {
+        let visit = self.config.public_url.as_ref().and_then(|public| {
             let hosts = &self.snapshot.rules.hosts;
             let site = endpoint.and_then(|endpoint| Site::of(head, endpoint, public, hosts));
             reserved(head, public, site.as_ref()).or_else(|| self.visitor(head, site))

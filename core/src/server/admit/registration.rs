@@ -54,9 +54,9 @@ impl Admission {
     /// Returns whether a request on the proxy port is an agent registration. A request with the
     /// endpoint header is always proxied to that endpoint, whatever its path.
     pub(in crate::server) fn is_registration(&self, head: &RequestHead) -> bool {
-        self.settings.agents_at_proxy
+        self.config.agents_on_proxy_port
             && head.target().starts_with(LISTENER_PATH)
-            && !self.options.selects_by_header(&head.fields)
+            && !self.config.selects_by_header(&head.fields)
     }
 
     /// Returns the routing key of a registration that is refused because the node is draining.
@@ -72,14 +72,14 @@ impl Admission {
         peer: IpAddr,
     ) -> Result<Admitted, Reason> {
         let (key, is_private) = registered_endpoint(&request.head)?;
-        if is_private && !self.settings.tokens.contains(&Port::Upstream) {
+        if is_private && !self.config.token_ports.contains(&Port::Upstream) {
             return Err(Reason::InvalidEndpoint);
         }
         let mut answer = self.tunnel(request)?;
         if !self.is_standalone() {
-            node::push_boot(&mut answer.fields, self.settings.boot);
+            node::push_boot(&mut answer.fields, self.config.instance_id);
         }
-        let shortcut = shortcuts::granted(&self.settings, &request.head.fields);
+        let shortcut = shortcuts::granted(&self.config, &request.head.fields);
         let shortcut = shortcut.filter(|_| key.protocol == Protocol::Http);
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
@@ -93,7 +93,7 @@ impl Admission {
             crate::access::login::wire::announce(&mut answer.fields);
         }
         let origin = AgentOrigin {
-            address: self.settings.client(peer, &request.head.fields).unwrap_or(peer),
+            address: self.config.client_address(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
             introduction: Introduction::read(&request.head.fields),
             private: is_private,

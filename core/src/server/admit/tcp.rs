@@ -71,14 +71,14 @@ impl Admission {
             || head.target().starts_with(tcp::PATH.as_bytes())
                 && head.method == Method::GET
                 && offered().any(|protocol| protocol == tcp::SUBPROTOCOL.as_bytes())
-                && (!self.options.selects_by_header(&head.fields)
+                && (!self.config.selects_by_header(&head.fields)
                     || head.fields.all("x-pico-endpoint").all(is_marker))
     }
 
     /// Validates a request for which [`is_tcp_request`](Self::is_tcp_request) is true.
     pub(in crate::server) fn tcp_request(&self, request: Request) -> TcpRequest {
         if request.head.method == Method::CONNECT {
-            let (hosts, public) = (&self.snapshot.rules.hosts, self.settings.public_url.as_ref());
+            let (hosts, public) = (&self.snapshot.rules.hosts, self.config.public_url.as_ref());
             let endpoint = endpoint_by_authority(hosts, public, request.head.target());
             let (way, endpoint) = (Way::Connect, endpoint.and_then(valid));
             return TcpRequest {

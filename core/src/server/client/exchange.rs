@@ -97,7 +97,7 @@ impl Exchange {
     /// Creates and counts the call for a new request, which may be malformed.
     fn open(&mut self, client: &mut Client, end: bool, upgrade: bool, mut record: Record) {
         record.http2 = self.http2;
-        let limits = &client.settings.limits;
+        let limits = &client.config.limits;
         let caller = Caller::Client(limits.response_timeout);
         self.request.call =
             Some(Box::new(Call::new(caller, end, upgrade, limits.replay_bytes, record)));
@@ -186,9 +186,9 @@ impl Exchange {
         let now = client.clock.now();
         let outcome = call.record.outcome(now, call.stalls());
         client.idle_since = now;
-        let sample = call.sample_end(now, client.admission.options.slow_request());
+        let sample = call.sample_end(now, client.admission.config.slow_request);
         client.actions.push_back(Action::Ended(outcome, sample));
-        if client.settings.log_requests {
+        if client.config.log_requests {
             client.actions.push_back(Action::note(Note::Request(call.record.note(now))));
         }
     }

@@ -6,7 +6,7 @@ use crate::protocols::head::{
     Absolute, Fields, Line, RequestHead, ResponseHead, elements, valid_authority,
 };
 use crate::protocols::http1::rules;
-use crate::server::settings::Settings;
+use crate::server::config::NodeConfig;
 use data_encoding::{BASE64, HEXLOWER};
 use http::{Method, Version};
 
@@ -17,7 +17,7 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     let fields = &mut head.fields;
     let proxied =
         if context.trusted { ProxyHeaders::read(fields) } else { ProxyHeaders::default() };
-    let client = context.trusted.then(|| context.settings.client(context.peer, fields));
+    let client = context.trusted.then(|| context.config.client_address(context.peer, fields));
     // Most proxies pass a client's own `X-Real-IP` through, so keep it only if it matches the
     // client address.
     let real = client.flatten().filter(|client| {
@@ -51,7 +51,7 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     if let Some(real) = real {
         fields.push(b"X-Real-IP", format!("{real}").as_bytes());
     }
-    if context.settings.client_cert {
+    if context.config.forward_client_cert {
         client_cert(fields, context);
     }
     if context.version == Version::HTTP_10 {
@@ -59,8 +59,8 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
         // 9110, section 10.1.1).
         fields.retain(|name, _| !name.eq_ignore_ascii_case(b"expect"));
     }
-    if context.settings.via {
-        push_via(fields, version_of(context.version), &context.settings.node_id);
+    if context.config.via {
+        push_via(fields, version_of(context.version), &context.config.node_id);
     } else {
         // Some services send less content or disable compression when a request has a `Via` header.
         fields.push(b"CDN-Loop", CDN_LOOP_ID);
@@ -171,10 +171,10 @@ fn to_origin_form(head: &mut RequestHead) {
 }
 
 /// Prepares an upstream's response for the client.
-pub(super) fn response(head: &mut ResponseHead, settings: &Settings) {
+pub(super) fn response(head: &mut ResponseHead, config: &NodeConfig) {
     rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
-    if settings.via && !head.status.is_informational() {
-        push_via(&mut head.fields, "1.1", &settings.node_id);
+    if config.via && !head.status.is_informational() {
+        push_via(&mut head.fields, "1.1", &config.node_id);
     }
 }
 
@@ -186,7 +186,7 @@ fn push_via(fields: &mut Fields, version: &str, node: &str) {
 /// The connection details and settings needed to add forwarding headers to a request.
 pub(super) struct RequestContext<'a> {
     /// The node's settings.
-    pub(super) settings: &'a Settings,
+    pub(super) config: &'a NodeConfig,
     /// The IP address of the connection's peer.
     pub(super) peer: IpAddr,
     /// The peer's address as text, for `X-Forwarded-For`.
@@ -250,9 +250,9 @@ mod tests {
         let mut head = RequestHead::new(method, target, fields);
         let trusted_proxies =
             trusted.then(|| "192.0.2.0/24".parse().unwrap()).into_iter().collect();
-        let settings = Settings { node_id: "n".into(), trusted_proxies, ..Settings::default() };
+        let config = NodeConfig { node_id: "n".into(), trusted_proxies, ..NodeConfig::minimal() };
         let context = RequestContext {
-            settings: &settings,
+            config: &config,
             peer: IpAddr::from([192, 0, 2, 1]),
             address: "192.0.2.1",
             scheme: "http",

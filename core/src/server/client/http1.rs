@@ -44,12 +44,12 @@ pub(in crate::server) struct Http1Connection {
 impl Http1Connection {
     /// Creates the state for a newly accepted connection.
     pub(in crate::server) fn new(client: Client) -> Self {
-        let limits = Arc::clone(&client.settings.limits);
+        let limits = Arc::clone(&client.config.limits);
         let mut http = http1::Machine::new(client.clock.now(), limits);
         if client.redirect.is_none() {
             http.accept_connect();
         }
-        let preface = client.settings.http2.then_some(0);
+        let preface = client.config.http2.then_some(0);
         let (exchange, offer, tcp_request) = (Exchange::default(), None, None);
         Self {
             http,
@@ -139,7 +139,7 @@ impl Http1Connection {
         } else if client.redirect.is_none() && client.admission.is_tcp_request(&request.head) {
             self.tcp_request = Some(Box::new(request));
         } else if ChunkedOffer::is(&request) {
-            let limits = &client.settings.limits;
+            let limits = &client.config.limits;
             let more_than_fits = limits.replay_bytes.saturating_add(1);
             self.offer = Some(Box::new(ChunkedOffer::new(client.clock.now(), request, limits)));
             self.feed(http1::Input::Credit(more_than_fits));
@@ -152,7 +152,7 @@ impl Http1Connection {
     fn gather(&mut self, bytes: BytesMut, end: bool) {
         let Some(offer) = &mut self.offer else { return };
         offer.body.unsplit(bytes);
-        if offer.body.len() > self.client.settings.limits.replay_bytes {
+        if offer.body.len() > self.client.config.limits.replay_bytes {
             self.begin_offer(end);
         } else if end {
             offer.complete();
@@ -207,7 +207,7 @@ impl Http1Connection {
     /// Takes the peer address and the HTTP state machine, so that an agent connection can take over
     /// the socket.
     pub(in crate::server) fn leave(&mut self) -> (SocketAddr, http1::Machine) {
-        let limits = Arc::clone(&self.client.settings.limits);
+        let limits = Arc::clone(&self.client.config.limits);
         let new = http1::Machine::new(self.client.clock.now(), limits);
         (self.client.peer, core::mem::replace(&mut self.http, new))
     }
@@ -255,7 +255,7 @@ impl Connection for Http1Connection {
 
     fn negotiated(&mut self, certificate: Option<Bytes>) {
         self.client.scheme = "https";
-        self.client.certificate = certificate.filter(|_| self.client.settings.client_cert);
+        self.client.certificate = certificate.filter(|_| self.client.config.forward_client_cert);
     }
 
     fn tick(&mut self, now: Instant) {
@@ -348,7 +348,7 @@ impl Connection for Http1Connection {
         self.client.active = self.client.clock.advance(now);
         self.client.update_detached(serial, &word);
         if !self.closed {
-            let full = self.http.outbox().len() > self.client.settings.limits.outbox_bytes;
+            let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
             self.exchange.callee_event(&mut self.client, serial, word, full);
             self.pump();
         }

@@ -44,7 +44,7 @@ pub(in crate::server) struct Http2Connection {
 impl Http2Connection {
     /// Creates the connection. `begun` is the part of the HTTP/2 preface that was already consumed.
     pub(super) fn new(client: Client, seed: Seed, begun: &[u8]) -> Self {
-        let limits = Arc::clone(&client.settings.limits);
+        let limits = Arc::clone(&client.config.limits);
         let http = http2::Machine::new(client.clock.now(), limits, seed);
         let (streams, awaited) = (SortedMap::new(), AwaitedBodies::default());
         let mut new =
@@ -159,7 +159,7 @@ impl Http2Connection {
     /// at least one request, so that a new connection is not wasted.
     fn plan_goaway(&mut self) {
         if self.client.requests > 0 && core::mem::take(&mut self.client.leaving) {
-            let patience = self.client.settings.limits.linger_timeout;
+            let patience = self.client.config.limits.linger_timeout;
             self.goaway_by = Some(self.client.clock.now() + patience);
         }
     }
@@ -168,7 +168,7 @@ impl Http2Connection {
     /// requests that they were about to send when it arrives.
     fn goaway_due(&self) -> Option<Instant> {
         let latest = self.goaway_by?;
-        let pause = self.client.idle_since + self.client.settings.limits.linger_timeout / 8;
+        let pause = self.client.idle_since + self.client.config.limits.linger_timeout / 8;
         let is_idle = self.streams.is_empty() && self.awaited.len() == 0;
         Some(if is_idle { latest.min(pause) } else { latest })
     }
@@ -390,7 +390,7 @@ impl Connection for Http2Connection {
     fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
         self.client.active = self.client.clock.advance(now);
         self.client.update_detached(serial, &word);
-        let full = self.http.outbox().len() > self.client.settings.limits.outbox_bytes;
+        let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
         self.with(stream_of(serial), |one, client| one.callee_event(client, serial, word, full));
         self.pump();
     }

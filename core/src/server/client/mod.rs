@@ -57,9 +57,9 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::rpc::Word;
 use crate::proxy::call::{self, Record, Remainder};
 use crate::server::admit::Admission;
+use crate::server::config::NodeConfig;
 use crate::server::connection::{Action, Inactivity};
 use crate::server::message::CallId;
-use crate::server::settings::Settings;
 
 /// The state that all requests on one client connection share, including the queue of actions for
 /// the worker.
@@ -100,7 +100,7 @@ pub(super) struct Client {
     /// The pending actions of the call that is being processed.
     call_actions: VecDeque<call::Action>,
     actions: VecDeque<Action>,
-    settings: Arc<Settings>,
+    config: Arc<NodeConfig>,
 }
 
 impl Client {
@@ -122,7 +122,7 @@ impl Client {
             certificate: None,
             requests: 0,
             salt,
-            settings: Arc::clone(&admission.settings),
+            config: Arc::clone(&admission.config),
             admission,
             redirect: None,
             connection_auth: false,
@@ -149,11 +149,11 @@ impl Client {
     fn record(&self, head: &RequestHead) -> Record {
         let id = forward::request_id(&head.fields, self.next_salt());
         let mut record = Record::new(self.clock.now(), id, Some(head.method.clone()));
-        if self.settings.log_requests {
+        if self.config.log_requests {
             record.path = call::path(head);
         }
         let peer = self.peer.ip().to_canonical();
-        record.client = self.settings.client(peer, &head.fields).or(Some(peer));
+        record.client = self.config.client_address(peer, &head.fields).or(Some(peer));
         record
     }
 

@@ -25,7 +25,7 @@ use crate::protocols::rpc::Word;
 use crate::protocols::tcp::call::Transport;
 use crate::protocols::tcp::postgres::{self, Negotiation};
 use crate::protocols::tcp::{self, Stream};
-use crate::protocols::{resume, udp, ws};
+use crate::protocols::{resume, ws};
 use crate::proxy::call::{Call, Placement};
 use crate::routing::EndpointId;
 use crate::server::admit::{Admission, Way};
@@ -59,7 +59,7 @@ impl TcpConnection {
         endpoint: EndpointId,
         info: &ConnectionInfo,
     ) -> Self {
-        let limits = Arc::clone(&client.settings.limits);
+        let limits = Arc::clone(&client.config.limits);
         let input = if info.is_postgres { postgres::SSL_REQUEST.into() } else { BytesMut::new() };
         let stream = Stream::new(input, Outbox::new(), limits);
         let stage = Stage::direct(&client, endpoint, info);
@@ -78,7 +78,7 @@ impl TcpConnection {
     ) -> Self {
         let end = http.end_of_input();
         let (input, outbox) = http.into_raw();
-        let mut stream = Stream::new(input, outbox, Arc::clone(&client.settings.limits));
+        let mut stream = Stream::new(input, outbox, Arc::clone(&client.config.limits));
         if let Some(event) = end {
             stream.event(client.clock.now(), event);
         }
@@ -279,7 +279,7 @@ impl TcpConnection {
         };
         self.client.active = now;
         if let Some(negotiation) = &mut self.postgres {
-            negotiation.deadline = Some(now + self.client.settings.limits.handshake_timeout);
+            negotiation.deadline = Some(now + self.client.config.limits.handshake_timeout);
         }
         if let Some(mut accept) = accept {
             if let Some(grant) = grant {
@@ -339,10 +339,10 @@ impl TcpConnection {
 
     /// Returns when the connection will have been idle for too long, if there is such a timeout.
     fn idle_deadline(&self) -> Option<Instant> {
-        let options = &self.client.admission.options;
+        let config = &self.client.admission.config;
         let timeout = match self.transport {
-            Transport::Tcp => options.tcp_idle_timeout?,
-            Transport::Udp => options.udp_idle_timeout.unwrap_or(udp::IDLE_TIMEOUT),
+            Transport::Tcp => config.tcp_idle_timeout?,
+            Transport::Udp => config.udp_idle_timeout,
         };
         let is_open = matches!(self.stage, Stage::Established) && self.stream.is_active();
         is_open.then(|| self.client.active + timeout)

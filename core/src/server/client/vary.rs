@@ -3,7 +3,7 @@
 use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, valid_name};
 use crate::routing::HEADER;
-use crate::server::options::Options;
+use crate::server::config::NodeConfig;
 
 /// What selected the endpoint of a request, besides the URL that a cache uses as its key.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -19,8 +19,8 @@ pub(super) enum Vary {
 
 impl Vary {
     /// Classifies a request as it was received, before its headers are rewritten.
-    pub(super) fn of(head: &RequestHead, options: &Options) -> Self {
-        if options.selects_by_header(&head.fields) {
+    pub(super) fn of(head: &RequestHead, config: &NodeConfig) -> Self {
+        if config.selects_by_header(&head.fields) {
             Self::Header
         } else if let Ok(Some(absolute)) = head.absolute()
             && head.fields.all("host").any(|host| !host.eq_ignore_ascii_case(absolute.authority))

@@ -11,8 +11,8 @@ use crate::cluster::management::domain::{Claim, Reach, challenge_subject, split_
 use crate::cluster::management::{Domain, DomainIndex, Entry, Index, owner};
 use crate::cluster::records::{self, Kind, NEVER};
 use crate::routing::EndpointId;
-use crate::server::assembly::Assembly;
 use crate::server::certificates::AcmeReport;
+use crate::server::config::NodeConfig;
 
 /// A node's checks of the managed domains.
 #[derive(Debug)]
@@ -24,10 +24,10 @@ pub(in crate::server) struct Checker {
 }
 
 impl Checker {
-    pub(in crate::server) fn new(assembly: &Assembly, seed: &Seed) -> Self {
+    pub(in crate::server) fn new(config: &NodeConfig, seed: &Seed) -> Self {
         Self {
-            site: Site::new(assembly),
-            certificates: Certificates::new(assembly.acme),
+            site: Site::new(config),
+            certificates: Certificates::new(config.acme),
             schedule: Schedule::default(),
             rng: seed.fork("domains").roll(),
         }

@@ -4,7 +4,7 @@ use super::Answer;
 use crate::basics::prelude::*;
 use crate::cluster::management::owner;
 use crate::routing::{EndpointId, PublicUrl};
-use crate::server::assembly::Assembly;
+use crate::server::config::NodeConfig;
 
 /// The names under which clients reach the cluster.
 #[derive(Debug)]
@@ -15,12 +15,12 @@ pub(in crate::server) struct Site {
 }
 
 impl Site {
-    pub(super) fn new(assembly: &Assembly) -> Self {
-        let public_url = assembly.settings.public_url.clone();
+    pub(super) fn new(config: &NodeConfig) -> Self {
+        let public_url = config.public_url.clone();
         Self {
             public_url,
-            acme_domains: assembly.options.acme_domains.clone(),
-            challenge_zone: assembly.options.challenge_zone.clone(),
+            acme_domains: config.acme_domains.clone(),
+            challenge_zone: config.challenge_zone.clone(),
         }
     }
 

@@ -59,7 +59,7 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let invite = tx.node.invites.map(|invites| invites.write(&token, &host));
     let mut output =
         Output::new(&api::Credential { token: Some(token), invite, ..view(tx, &key, entry)? });
-    if !tx.node.settings.tokens.contains(&Port::Upstream) {
+    if !tx.node.config.token_ports.contains(&Port::Upstream) {
         output.warn("port_open", OPEN_PORT);
     }
     if is_shortened {
@@ -344,7 +344,7 @@ fn view(
             common.warnings.add("endpoint_revoked", [text]);
         }
     }
-    let nodes = (tx.node.settings.boot, tx.node.peers);
+    let nodes = (tx.node.config.instance_id, tx.node.peers);
     let last_used = last_use::read(tx.records, key, nodes, tx.request.unix);
     let state = if end(expires) <= now { "expired" } else { "active" };
     let state = if revoked { "revoked" } else { state }.into();

@@ -84,7 +84,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 /// Warns if the operator has given `host` to another owner, or to a name that is no tenant's.
 fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpoint: &str) {
     // Without a domain, a name under the public URL leads to the endpoint of that name.
-    let implied = tx.node.settings.endpoint_at(host);
+    let implied = tx.node.config.endpoint_at(host);
     let implied = implied.filter(|it| tx.registry().tenant(owner(it.as_str())).is_some());
     match tx.registry().domains.get(host).or(implied.as_ref()).map(EndpointId::as_str) {
         Some(before) if owner(before) == owner(endpoint) => return,
@@ -201,11 +201,11 @@ fn require_claimable(tx: &Transaction<'_>, host: &str) -> Result<(), Error> {
 
 /// Fails if a wildcard for the names below `parent` would cover those of other tenants.
 fn check_wildcard(tx: &Transaction<'_>, parent: &str, endpoint: &EndpointId) -> Result<(), Error> {
-    let public = tx.node.settings.public_url.as_ref();
+    let public = tx.node.config.public_url.as_ref();
     if public.is_some_and(|it| it.bare_host().eq_ignore_ascii_case(parent)) {
         return Err(Error::invalid("name", "this wildcard would match all endpoints"));
     }
-    let implied = tx.node.settings.endpoint_at(parent);
+    let implied = tx.node.config.endpoint_at(parent);
     let tenant = implied.and_then(|it| tx.registry().tenant_of(it.as_str().rsplit('.').next()?));
     match tenant.filter(|it| **it != *owner(endpoint.as_str())) {
         Some(name) => Err(Error::conflict(format!("{parent} belongs to the tenant {name}"))),

@@ -18,12 +18,10 @@ use crate::interface::event::Event;
 use crate::interface::host::Port;
 use crate::routing;
 use crate::server::admin::{Request, RequestId, Response};
-use crate::server::assembly::Assembly;
 use crate::server::certificates::AcmeReport;
+use crate::server::config::NodeConfig;
 use crate::server::directory_entry::Support;
 use crate::server::domains::{Answer, Checker, Lookup};
-use crate::server::options::Options;
-use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
 
 /// The managed objects of a node, and the requests that are in progress.
@@ -49,8 +47,7 @@ pub(in crate::server) struct Management {
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(in crate::server) struct Surroundings<'a> {
     pub(in crate::server) now: Instant,
-    pub(in crate::server) settings: &'a Settings,
-    pub(in crate::server) options: &'a Options,
+    pub(in crate::server) config: &'a NodeConfig,
     pub(in crate::server) snapshot: &'a Snapshot,
     pub(in crate::server) gossip: Option<&'a gossip::Machine>,
     pub(in crate::server) peers: &'a routing::Peers,
@@ -81,14 +78,14 @@ pub(in crate::server) enum Action {
 }
 
 impl Management {
-    pub(in crate::server) fn new(assembly: &Assembly, seed: &Seed) -> Self {
-        let mut index = Index::new(assembly.settings.tokens.contains(&Port::Proxy));
-        let has_objects = assembly.has_stored_objects();
+    pub(in crate::server) fn new(config: &NodeConfig, seed: &Seed) -> Self {
+        let mut index = Index::new(config.token_ports.contains(&Port::Proxy));
+        let has_objects = config.has_stored_objects();
         index.set_pending(has_objects);
-        let Boot(instance) = assembly.settings.boot;
+        let Boot(instance) = config.instance_id;
         Self {
             index,
-            domains: Checker::new(assembly, seed),
+            domains: Checker::new(config, seed),
             peers: Peers::default(),
             advertised: None,
             has_objects,
@@ -129,7 +126,7 @@ impl Management {
         let Transaction { mut written, mut change, .. } = tx;
         // A restore can fail after it has changed records.
         if let Some(change) = change.take_if(|_| result.is_err()) {
-            self.audit(request, node.settings, change, records);
+            self.audit(request, node.config, change, records);
         }
         let response = match result {
             Err(error) if error.is_transient && node.now + RESPONSE_MARGIN < request.due => {
@@ -146,8 +143,7 @@ impl Management {
             // A repeated request waits too, because the first one may not have been stored.
             Ok(mut output) => {
                 self.has_copy |= !written.is_empty();
-                written
-                    .extend(change.and_then(|it| self.audit(request, node.settings, it, records)));
+                written.extend(change.and_then(|it| self.audit(request, node.config, it, records)));
                 if written.iter().any(|it| it.kind.is_object())
                     && node.oldest_version.is_some_and(|it| it < TURNS_SINCE)
                 {
@@ -173,11 +169,11 @@ impl Management {
     pub(in crate::server) fn audit(
         &mut self,
         request: &Request,
-        settings: &Settings,
+        config: &NodeConfig,
         mut change: Change,
         records: &mut records::Machine,
     ) -> Option<Record> {
-        (change.time, change.node) = (request.unix, settings.node_id.clone());
+        (change.time, change.node) = (request.unix, config.node_id.clone());
         change.role = request.caller.tenant().map_or("operator", |_| "tenant").into();
         if let Some(grant) = request.caller.principal().map(|it| &it.grant) {
             change.actor.clone_from(&grant.name);

@@ -322,7 +322,7 @@ fn view(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Port 
         && let Some(target) = &reservation.target
         && let Ok(id) = target.endpoint.parse::<EndpointId>()
     {
-        let (public, keys) = (tx.node.settings.public_url.as_ref(), RouteKey::all(&id));
+        let (public, keys) = (tx.node.config.public_url.as_ref(), RouteKey::all(&id));
         let keys = keys.iter().filter(|key| target.protocols().any(|it| it == key.protocol));
         view.urls = keys.map(|key| port_url(public, key, port)).collect();
         problem = obstacle(tx, port, &reservation, &id);
@@ -341,7 +341,7 @@ fn obstacle(
     port: &Reservation,
     id: &EndpointId,
 ) -> Option<String> {
-    let nodes = (&*tx.node.settings.node_id, Some(tx.node.peers));
+    let nodes = (&*tx.node.config.node_id, Some(tx.node.peers));
     if port.is_displaced(tx.registry()) {
         Some(format!(
             "the port is closed, because a new tenant has taken the name {id}; to reopen it, the \
@@ -349,7 +349,7 @@ fn obstacle(
         ))
     } else if tx.registry().suspends(id) {
         Some("the port rejects all clients, because its tenant is suspended".into())
-    } else if tx.node.snapshot.rules.closes_ports(id, &tx.node.settings.tokens) {
+    } else if tx.node.snapshot.rules.closes_ports(id, &tx.node.config.token_ports) {
         Some(format!(
             "the port rejects all clients, because it cannot check tokens, passwords, methods or \
              paths; give {id} a rule with only access: public and networks"

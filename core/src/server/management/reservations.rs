@@ -90,7 +90,7 @@ pub(super) fn erase(tx: &mut Transaction<'_>, name: &str) {
 
 /// Returns the numbers of `proxy.ports`, or an error if public ports are not enabled.
 pub(super) fn range(tx: &Transaction<'_>) -> Result<core::ops::RangeInclusive<u16>, Error> {
-    let range = tx.node.options.public_ports.as_ref().map(|it| it.numbers.clone());
+    let range = tx.node.config.public_ports.as_ref().map(|it| it.numbers.clone());
     range.ok_or_else(|| Error::new(409, "ports_disabled", DISABLED))
 }
 

@@ -253,7 +253,7 @@ impl Restore<'_, '_> {
     }
 }
 
-const KEPT: &str = "these objects were created after the backup, and keep their settings";
+const KEPT: &str = "these objects were created after the backup, and keep their config";
 const JOINED: &str = "these new tenants also get the credentials, rules, domains, ports and usage of \
     the backup's tenant with their name; check that each is the same customer";
 const CHANGED: &str = "the backup has changed or deleted these existing objects";

@@ -39,7 +39,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let pattern = named(tx)?;
     let key = pattern.as_str();
     let mut entry = read(tx, key);
-    if let Some(id) = tx.node.settings.endpoint_at(key).filter(|_| entry.object.is_none()) {
+    if let Some(id) = tx.node.config.endpoint_at(key).filter(|_| entry.object.is_none()) {
         return Err(Error::invalid("endpoint", format!("expected {id}, not its host name")));
     }
     tx.check_conditions(&entry)?;
@@ -55,7 +55,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let known = entry.object.as_ref().map(|it| it.users.clone()).unwrap_or_default();
     let (users, omitted) = users::take(&mut body, &known, tx.is_patch())?;
     let mut rule = parse(body, users, entry.object.as_ref())?;
-    let requires_tokens = tx.node.settings.tokens.contains(&Port::Proxy);
+    let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
     let valid = rule.validate(pattern.clone(), !rule.users.is_empty(), requires_tokens);
     valid.map_err(|invalid| Error::invalid(invalid.key, invalid.why))?;
     // A node closes an endpoint whose rule has an unknown key.
@@ -188,7 +188,7 @@ fn view(
 ) -> Result<Map<String, Value>, Error> {
     let mut common = common(&entry);
     let mut rule = entry.object.ok_or_else(|| missing(key))?;
-    let requires_tokens = tx.node.settings.tokens.contains(&Port::Proxy);
+    let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
     let (pattern, rules) = (EndpointPattern::parse(key).ok(), &tx.node.snapshot.rules);
     let active = pattern.and_then(|it| rule.compile(it, requires_tokens).ok());
     let overridden = rules.in_file(key).is_some() && !active.as_ref().is_some_and(|it| it.is_ban);

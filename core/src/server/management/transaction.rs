@@ -118,7 +118,7 @@ impl<'a> Transaction<'a> {
             default_endpoints(name).iter().flat_map(|it| EndpointPattern::parse(it)).collect();
         let pattern = EndpointPattern::parse(text).ok().filter(|it| it.is_within(&own, false));
         match pattern {
-            Some(it) if it.is_within(&own, self.node.settings.public_url.is_some()) => Ok(it),
+            Some(it) if it.is_within(&own, self.node.config.public_url.is_some()) => Ok(it),
             Some(_) => Err(format!("{text:?} is a subdomain of a name that {name} does not own")),
             None if text.contains(['-', '.', '*']) || self.has_plain_names() => {
                 Err(format!("{name} owns only {name} and {name}-*, not {text:?}"))

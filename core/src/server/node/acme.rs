@@ -122,7 +122,7 @@ impl Node {
                 self.pump_records();
             }
             CertificateUpdate::RenewalRequested(id, name) => {
-                let receipt = RenewalReceipt { name, node: self.settings.node_id.clone() };
+                let receipt = RenewalReceipt { name, node: self.config.node_id.clone() };
                 let json = serde_json::to_string_pretty(&receipt).unwrap_or_default() + "\n";
                 self.respond(id, Response::Json(200, json.into()));
             }

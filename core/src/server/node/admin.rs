@@ -18,9 +18,7 @@ impl Node {
             return self.respond(request.id, Response::Error(Reason::Unauthenticated));
         }
         match &request.operation {
-            Operation::Query(job @ Job::Status(_), Some(node))
-                if *node != self.settings.node_id =>
-            {
+            Operation::Query(job @ Job::Status(_), Some(node)) if *node != self.config.node_id => {
                 let now = self.clock.now();
                 let sent = self.cluster.as_mut().ok_or(Reason::UnknownNode);
                 let sent = sent.and_then(|it| it.forward(now, request.id, node, job.peer_target()));
@@ -85,7 +83,7 @@ impl Node {
     fn query_context<'a>(&'a self, request: &'a Request) -> Context<'a> {
         Context {
             now: self.clock.now(),
-            node: &self.settings.node_id,
+            node: &self.config.node_id,
             request,
             registry: self.registry(),
         }

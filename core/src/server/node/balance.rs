@@ -9,7 +9,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::directory::weight_of;
 use crate::routing::{Place, RouteChange, Routes, Upstream};
-use crate::server::settings::Rebalance;
+use crate::server::config::Rebalance;
 
 /// The rebalancer, which tracks the number of upstreams on each node.
 ///

@@ -13,7 +13,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::event::{Event, Events, StrandedCause};
 use crate::routing::{EndpointId, PeerHealth, Peers, Place, RouteKey, Routes, Upstream};
-use crate::server::settings::Settings;
+use crate::server::config::NodeConfig;
 
 /// The progress of a draining node's agents toward other nodes.
 #[derive(Default, Debug)]
@@ -59,9 +59,9 @@ struct Peak {
 }
 
 impl Evacuation {
-    pub(super) fn new(now: Instant, settings: &Settings, routes: &Routes, peers: &Peers) -> Self {
+    pub(super) fn new(now: Instant, config: &NodeConfig, routes: &Routes, peers: &Peers) -> Self {
         // Leave a part of the grace period for the requests that arrive last.
-        let limit = now + settings.grace_period / 10 * 9;
+        let limit = now + config.grace_period / 10 * 9;
         let mut evacuation = Self { progress: now, limit, ..Self::default() };
         evacuation.set_peers(now, routes, peers);
         routes.entries().for_each(|(endpoint, _)| evacuation.update(now, routes, endpoint));

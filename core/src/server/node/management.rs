@@ -69,8 +69,7 @@ impl Node {
         };
         let node = Surroundings {
             now: self.clock.now(),
-            settings: &self.settings,
-            options: &self.options,
+            config: &self.config,
             snapshot: &self.snapshot,
             gossip: self.cluster.as_ref().map(|cluster| &cluster.gossip),
             peers: self.cluster.as_ref().map_or(&none, |cluster| &cluster.peers),
@@ -83,7 +82,7 @@ impl Node {
             is_usage_full: self.ledger.is_full(),
             clock_lead,
             has_skew,
-            invites: self.options.invites.as_deref(),
+            invites: self.config.invites.as_deref(),
         };
         if let Some((output, written)) =
             management.run((request, command), &node, &mut self.records)
@@ -115,7 +114,7 @@ impl Node {
     pub(super) fn audit(&mut self, request: &Request, action: &str, object: String) {
         if let Some(management) = &mut self.management {
             let change = Change { action: action.into(), object, ..Change::default() };
-            management.audit(request, &self.settings, change, &mut self.records);
+            management.audit(request, &self.config, change, &mut self.records);
             self.pump_records();
         }
     }
@@ -125,7 +124,7 @@ impl Node {
             self.broadcast(&ToWorker::SurveyCredentials);
         }
         let none = Peers::new();
-        let nodes = (self.settings.boot, self.cluster.as_ref().map_or(&none, |it| &it.peers));
+        let nodes = (self.config.instance_id, self.cluster.as_ref().map_or(&none, |it| &it.peers));
         self.last_use.write(now, nodes, &self.snapshot.registry, &mut self.records);
     }
 

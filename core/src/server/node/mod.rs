@@ -48,12 +48,10 @@ pub use cluster::Membership;
 
 use super::admin::TenantRates;
 use super::admin::queries::{self, Queries};
-use super::assembly::{Assembly, Stored};
+use super::config::NodeConfig;
 use super::directory_entry::DirectoryEntry;
 use super::management::{LastUse, Management};
 use super::message::{Message, ToNode, ToWorker};
-use super::options::Options;
-use super::settings::Settings;
 use super::snapshot::Snapshot;
 use crate::access::quotas::Quota;
 use crate::basics::id::{Boot, ConnId, WorkerId};
@@ -139,33 +137,35 @@ pub struct Node {
     skew_log: SkewLog,
     actions: VecDeque<Action<Message>>,
     events: Events,
-    settings: Arc<Settings>,
-    options: Arc<Options>,
+    config: Arc<NodeConfig>,
 }
 
 impl Node {
-    pub(super) fn new(now: Instant, assembly: &Assembly, seed: &Seed) -> Self {
-        let (workers, settings) = (assembly.workers, Arc::clone(&assembly.settings));
-        let gossip = assembly.membership.as_ref().map(|membership| &membership.gossip);
-        let mut records = records::Options::new(gossip.map_or(settings.boot, |it| it.boot));
+    /// Creates the control plane. It becomes ready once it has synced with its cluster.
+    pub fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
+        let workers = config.workers;
+        let shared = config.to_shared();
+        let gossip = config.membership.as_ref().map(|membership| &membership.gossip);
+        let mut records =
+            records::Options::new(gossip.map_or(config.instance_id, |gossip| gossip.boot));
         records.reconcile = crate::cluster::management::reconcile;
         if let Some(gossip) = gossip {
             records.share_secrets = !gossip.keys.is_empty();
         }
-        let join = |membership| Cluster::new(now, membership, Arc::clone(&settings.limits), seed);
+        let join = |membership| Cluster::new(now, membership, Arc::clone(&config.limits), seed);
         let history = |options| {
             let elapsed = now.since(Instant::ZERO).as_millis().try_into().unwrap_or(0);
-            let me = (settings.boot, &*settings.node_id);
-            Box::new(History::new(now, settings.about.started_ms + elapsed, me, options, seed))
+            let me = (config.instance_id, &*config.node_id);
+            Box::new(History::new(now, config.build_info.started_ms + elapsed, me, options, seed))
         };
         let mut node = Self {
             workers,
-            snapshot: assembly.snapshot(),
+            snapshot: Snapshot::initial(config),
             renew_by: BTreeMap::new(),
             digests: BTreeMap::new(),
-            acme: acme::Acme::new(assembly.acme),
+            acme: acme::Acme::new(config.acme),
             routes: Routes::new(),
-            balance: Balance::new(settings.rebalance, workers, seed.fork("balance").roll()),
+            balance: Balance::new(config.rebalance, workers, seed.fork("balance").roll()),
             move_retries: MoveRetries::default(),
             move_agents_after: Instant::ZERO,
             changed: false,
@@ -175,41 +175,37 @@ impl Node {
             precedence: Precedence::default(),
             health: Health::default(),
             traffic: crate::proxy::traffic::Store::default(),
-            ledger: Ledger::new(seed.fork_at("usage", settings.boot.0).roll().word()),
+            ledger: Ledger::new(seed.fork_at("usage", config.instance_id.0).roll().word()),
             handover: usage::Handover::default(),
-            slow_request: assembly.options.slow_request(),
+            slow_request: config.slow_request,
             records: records::Machine::new(records),
-            history: assembly.history.clone().map(history),
+            history: config.history.clone().map(history),
             turns: turns::Turns::new(records.boot),
             confirmations: confirmations::Confirmations::new(workers),
-            revocations: Revocations::new(
-                settings.tokens.clone(),
-                assembly.options.login.as_deref(),
-            ),
-            management: assembly.management.then(|| Management::new(assembly, seed)),
+            revocations: Revocations::new(config.token_ports.clone(), config.login.as_deref()),
+            management: config.management.then(|| Management::new(config, seed)),
             port_failures: BTreeMap::new(),
-            queries: Queries::new(workers, Arc::clone(&settings)),
+            queries: Queries::new(workers, Arc::clone(&shared)),
             last_use: LastUse::default(),
             api_rates: TenantRates::default(),
-            quotas: Quotas::new(Arc::clone(&settings)),
+            quotas: Quotas::new(Arc::clone(&shared)),
             lifecycle: Lifecycle::Joining,
             evacuation: None,
-            cluster: assembly.membership.clone().map(join),
+            cluster: config.membership.clone().map(join),
             clock: Monotonic::starting_at(now),
             skew_log: SkewLog::default(),
             actions: VecDeque::new(),
             events: Events::default(),
-            settings,
-            options: Arc::clone(&assembly.options),
+            config: shared,
         };
-        node.traffic.label_endpoints(assembly.endpoint_metrics);
-        if let Some(Stored { wall, records, revocations }) = assembly.storage.clone() {
+        node.traffic.label_endpoints(config.endpoint_metrics);
+        if let Some(stored) = &config.storage {
             node.records.enable_storage();
-            node.handle(now, Input::Wall(wall));
-            node.receive(now, ToNode::Restore(records));
+            node.handle(now, Input::Wall(stored.now));
+            node.receive(now, ToNode::Restore(stored.records.to_vec()));
             node.publish_registry();
-            for revocation in revocations {
-                node.receive(now, ToNode::Revoked(revocation));
+            for revocation in &stored.revocations {
+                node.receive(now, ToNode::Revoked(revocation.clone()));
             }
         }
         if node.cluster.is_none() {
@@ -342,7 +338,7 @@ impl Node {
     fn ready(&mut self) {
         // The ACME client must have the domains before it confirms their certificates.
         self.publish_registry();
-        let (me, cluster) = (&self.settings.node_id, self.cluster.as_ref());
+        let (me, cluster) = (&self.config.node_id, self.cluster.as_ref());
         let is_joining = matches!(self.lifecycle, Lifecycle::Joining);
         if is_joining && !self.acme.finish_join(me, cluster, &mut self.actions) {
             self.lifecycle = Lifecycle::Serving;
@@ -376,7 +372,7 @@ impl Node {
                 evacuation.set_peers(self.clock.now(), &self.routes, &peers);
             }
             self.broadcast(&ToWorker::Peers(peers));
-            let me = &self.settings.node_id;
+            let me = &self.config.node_id;
             self.acme.report_members(me, self.cluster.as_ref(), &mut self.actions);
         }
         for event in events {
@@ -471,7 +467,7 @@ impl Machine for Node {
             self.set_history_time(before, wall);
             if let Some(Cluster { gossip, .. }) = &mut self.cluster {
                 gossip.set_wall(wall);
-                let clocks = Clocks::new(now, &self.settings.node_id, Some(gossip));
+                let clocks = Clocks::new(now, &self.config.node_id, Some(gossip));
                 self.skew_log.update(now, &clocks, &mut self.events);
             }
             let unix = wall.as_unix().saturating_add_signed(self.clocks().correction());

@@ -42,7 +42,7 @@ impl Node {
         for (cause, number) in each.take(FAILURES_MAX) {
             all.entry(cause.clone()).or_default().insert(number);
         }
-        let key = failures_key(&self.settings.node_id).into_bytes();
+        let key = failures_key(&self.config.node_id).into_bytes();
         let value = serde_json::to_vec(&all).ok().filter(|_| !all.is_empty());
         if self.records.get(Kind::PORT, &key) != value.as_deref() {
             _ = match value {
@@ -53,7 +53,7 @@ impl Node {
     }
 
     pub(super) fn port_failure_record(&self) -> Option<&Record> {
-        self.records.record(Kind::PORT, failures_key(&self.settings.node_id).as_bytes())
+        self.records.record(Kind::PORT, failures_key(&self.config.node_id).as_bytes())
     }
 
     pub(in crate::server) fn ports(&self) -> Option<&PortIndex> {
@@ -64,7 +64,7 @@ impl Node {
     pub(in crate::server) fn unavailable_ports(
         &self,
     ) -> impl Iterator<Item = (&str, &str, &BTreeSet<u16>)> {
-        let nodes = (&*self.settings.node_id, self.cluster.as_ref().map(|it| &it.peers));
+        let nodes = (&*self.config.node_id, self.cluster.as_ref().map(|it| &it.peers));
         self.ports().into_iter().flat_map(move |ports| live_failures(ports, nodes))
     }
 }

@@ -288,19 +288,19 @@ impl Node {
         let rule = self.snapshot.rules.of(id);
         let passes_through = self.snapshot.rules.passes_through(id);
         let is_blocked = if is_tcp { rule.is_some_and(Rule::needs_http) } else { passes_through };
-        let needs_token = self.settings.tokens.contains(&Port::Proxy)
+        let needs_token = self.config.token_ports.contains(&Port::Proxy)
             && rule.is_none_or(|rule| rule.authentication == Authentication::Token);
         // Datagrams arrive only on a port of their own, and carry no credentials.
-        let is_closed = self.snapshot.rules.closes_ports(id, &self.settings.tokens);
+        let is_closed = self.snapshot.rules.closes_ports(id, &self.config.token_ports);
         let has_public_port = self.snapshot.registry.ports_of(key).next().is_some();
-        let has_udp_port = has_public_port || self.options.udp_endpoints.contains(id);
+        let has_udp_port = has_public_port || self.config.udp_endpoints.contains(id);
         if key.protocol == Protocol::Udp && (is_closed || !has_udp_port) {
             return vec![Restriction::Blocked];
         }
         let has_port =
-            || has_public_port || self.options.fixed_ports.iter().any(|(_, other)| other == id);
+            || has_public_port || self.config.fixed_ports.iter().any(|(_, other)| other == id);
         let is_direct = key.protocol == Protocol::Udp || is_tcp && (passes_through || has_port());
-        let needs_certificate = self.options.proxy_requires_certificate && !is_direct;
+        let needs_certificate = self.config.proxy_requires_certificate && !is_direct;
         let of_port = [
             is_blocked.then_some(Restriction::Blocked),
             needs_token.then_some(Restriction::Token),

@@ -14,11 +14,11 @@ use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::host::Action;
 use crate::routing::{Place, RouteChange, RouteKey, Routes};
+use crate::server::config::NodeConfig;
 use crate::server::message::{Message, ToWorker};
-use crate::server::settings::Settings;
 
 /// The quota usage of all workers of a node.
-#[derive(Default, Debug)]
+#[derive(Debug)]
 pub(super) struct Quotas {
     /// The quota units, such as connections and tunnels, that are currently reserved.
     holdings: Holdings,
@@ -26,7 +26,7 @@ pub(super) struct Quotas {
     tenants: Option<TenantQuotas>,
     pending: VecDeque<PendingClaim>,
     rates: Rates,
-    settings: Arc<Settings>,
+    config: Arc<NodeConfig>,
 }
 
 /// A connection, and the worker that owns it.
@@ -44,8 +44,14 @@ struct PendingClaim {
 }
 
 impl Quotas {
-    pub(super) fn new(settings: Arc<Settings>) -> Self {
-        Self { settings, ..Self::default() }
+    pub(super) fn new(config: Arc<NodeConfig>) -> Self {
+        Self {
+            holdings: Holdings::default(),
+            tenants: None,
+            pending: VecDeque::new(),
+            rates: Rates::default(),
+            config,
+        }
     }
 
     /// Grants or refuses a connection's request to reserve quota. A tunnel has a routing `key`.
@@ -59,11 +65,11 @@ impl Quotas {
     ) -> Result<(), LimitExceeded> {
         let limits = key.and_then(|key| registry.tunnel_limits(key.id.tenant_name()));
         let Some((key, limits)) = key.zip(limits) else {
-            return self.holdings.claim(who, claims, &self.settings.quotas);
+            return self.holdings.claim(who, claims, &self.config.quotas);
         };
         let tenants = self.tenants.get_or_insert_with(|| TenantQuotas::new(routes));
         tenants.check(key, limits)?;
-        self.holdings.claim(who, claims, &self.settings.quotas)?;
+        self.holdings.claim(who, claims, &self.config.quotas)?;
         tenants.reserve(key, place_of(who));
         Ok(())
     }

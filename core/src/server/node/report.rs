@@ -65,7 +65,7 @@ impl Node {
     }
 
     pub(in crate::server) fn clocks(&self) -> Clocks<'_> {
-        Clocks::new(self.clock.now(), &self.settings.node_id, self.gossip())
+        Clocks::new(self.clock.now(), &self.config.node_id, self.gossip())
     }
 
     pub(super) fn join_failures(&self) -> Vec<String> {
@@ -113,7 +113,7 @@ impl Node {
     pub(in crate::server) fn report_health(&self, health: &mut Health) {
         let Numbers { ready, draining, .. } = self.numbers();
         (health.ready, health.draining) = (ready, draining);
-        health.started = self.settings.about.started_ms / 1_000;
+        health.started = self.config.build_info.started_ms / 1_000;
         health.workers = self.workers;
         health.join_failures = self.join_failures();
         health.storage_failing = self.records.is_failing();
@@ -128,7 +128,7 @@ impl Node {
     }
 
     pub(in crate::server) fn nodes(&self, paging: &Paging) -> Listing<NodeEntry> {
-        let me = self.settings.node_id.as_str();
+        let me = self.config.node_id.as_str();
         let others = self.gossip().into_iter().flat_map(crate::cluster::gossip::Machine::views);
         let others = others.map(|view| (view.member.id.as_str(), Some(view)));
         let mut rows: Vec<(&str, Option<View<'_>>)> = others.collect();
@@ -147,11 +147,11 @@ impl Node {
         let me = self.gossip().map(crate::cluster::gossip::Machine::me);
         let draining = !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving);
         NodeEntry {
-            id: self.settings.node_id.clone(),
-            boot: self.settings.boot,
+            id: self.config.node_id.clone(),
+            boot: self.config.instance_id,
             state: if draining { State::Leaving } else { State::Alive },
             addr: me.map(|me| me.addr),
-            version: Some(self.settings.about.version.into()),
+            version: Some(self.config.build_info.version.into()),
             this: true,
             endpoints: self.local_endpoint_count(),
             age: None,
@@ -209,7 +209,7 @@ impl Node {
 
     /// Returns the URLs at which clients reach an endpoint, as its agents receive them.
     pub(in crate::server) fn public_urls(&self, key: &RouteKey) -> Vec<String> {
-        self.snapshot.urls(self.settings.public_url.as_ref(), key)
+        self.snapshot.urls(self.config.public_url.as_ref(), key)
     }
 
     /// Summarizes the nodes that serve an endpoint: this node first, then the others sorted by
@@ -217,7 +217,7 @@ impl Node {
     pub(in crate::server) fn row(&self, endpoint: &RouteKey) -> (EndpointEntry, Vec<TargetEntry>) {
         let mut targets = Vec::new();
         let mut local = TargetEntry {
-            node: self.settings.node_id.clone(),
+            node: self.config.node_id.clone(),
             health: PeerHealth::Alive,
             this: true,
             upstreams: 0,

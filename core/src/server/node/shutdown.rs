@@ -12,12 +12,12 @@ use crate::server::message::{ToDriver, ToWorker};
 
 impl Node {
     pub(super) fn drain(&mut self) {
-        if self.lifecycle.drain(self.workers, self.clock.now() + self.settings.grace_period) {
+        if self.lifecycle.drain(self.workers, self.clock.now() + self.config.grace_period) {
             self.send_to_history(HistoryInput::Drain);
             self.send_to_gossip(gossip::Input::Drain);
             self.broadcast(&ToWorker::Ready(false));
             self.evacuation = self.cluster.as_ref().map(|cluster| {
-                Evacuation::new(self.clock.now(), &self.settings, &self.routes, &cluster.peers)
+                Evacuation::new(self.clock.now(), &self.config, &self.routes, &cluster.peers)
             });
             if self.evacuation.as_ref().is_some_and(Evacuation::is_paced) {
                 self.broadcast(&ToWorker::DeferMoves);
@@ -51,7 +51,7 @@ impl Node {
     }
 
     pub(super) fn close_all(&mut self) {
-        let until = self.clock.now() + self.settings.limits.linger_timeout * 2;
+        let until = self.clock.now() + self.config.limits.linger_timeout * 2;
         if self.lifecycle.close(self.workers, until) {
             if let Some(outcome) = self.evacuation.take().and_then(Evacuation::finish) {
                 self.events.push(outcome);

@@ -73,7 +73,7 @@ pub(super) fn health(list: &mut List, name: &str, health: &Health, unix: u64) {
         add(problem, CHECK_STORAGE);
     }
     if health.unusable_files > 0 {
-        let message = "a changed file is invalid, so the previous settings remain in effect";
+        let message = "a changed file is invalid, so the previous config remain in effect";
         add(Problem::warning("reload_failed", message), "the node's log names the file");
     }
     for Certificate { port, expires, renew_by } in health.certificates.iter().take(PORTS_MAX) {

@@ -8,7 +8,7 @@
 pub(super) mod splice;
 
 use super::admit::Admitted;
-use super::settings::Settings;
+use super::config::NodeConfig;
 use crate::access::quotas::Quota;
 use crate::basics::id::{Boot, ConnId};
 use crate::basics::prelude::*;
@@ -79,36 +79,36 @@ impl Shortcuts {
 
 /// Returns whether the node supports shortcuts. Quotas on agents disable shortcuts, because the
 /// extra connections would use up those quotas.
-fn is_enabled(settings: &Settings) -> bool {
-    let shared = Quota::of_port(Port::Proxy).filter(|_| settings.agents_at_proxy);
+fn is_enabled(config: &NodeConfig) -> bool {
+    let shared = Quota::of_port(Port::Proxy).filter(|_| config.agents_on_proxy_port);
     let quotas = [Some(Quota::EndpointTunnels), Quota::of_port(Port::Upstream), shared];
-    let counted = quotas.into_iter().flatten().any(|quota| settings.quotas.get(quota).is_some());
-    settings.shortcut_requests > 0 && !counted && !settings.quotas.counts_tunnels_by_token()
+    let counted = quotas.into_iter().flatten().any(|quota| config.quotas.get(quota).is_some());
+    config.shortcut_requests > 0 && !counted && !config.quotas.counts_tunnels_by_token()
 }
 
 /// Returns the shortcut that a handshake requests, if it ends at this node or this node may splice
 /// it through.
-pub(super) fn granted(settings: &Settings, headers: &Fields) -> Option<ShortcutField> {
-    let (asked, me) = (ShortcutField::read(headers)?, settings.boot);
+pub(super) fn granted(config: &NodeConfig, headers: &Fields) -> Option<ShortcutField> {
+    let (asked, me) = (ShortcutField::read(headers)?, config.instance_id);
     let is_match = asked.first == me || asked.holder == me && asked.splice;
-    (is_match && is_enabled(settings)).then_some(asked)
+    (is_match && is_enabled(config)).then_some(asked)
 }
 
 /// Returns whether a handshake on the gossip port opens a spliced shortcut to this node.
-pub(super) fn is_splice(settings: &Settings, headers: &Fields) -> bool {
-    granted(settings, headers).is_some_and(|asked| asked.first == settings.boot)
+pub(super) fn is_splice(config: &NodeConfig, headers: &Fields) -> bool {
+    granted(config, headers).is_some_and(|asked| asked.first == config.instance_id)
 }
 
 /// Announces in a link's handshake that this node accepts shortcuts, if it does.
-pub(super) fn announce(settings: &Settings, headers: &mut Fields) {
-    if is_enabled(settings) {
+pub(super) fn announce(config: &NodeConfig, headers: &mut Fields) {
+    if is_enabled(config) {
         headers.push(ACCEPTS_SHORTCUTS.as_bytes(), b"1");
     }
 }
 
 /// Returns the node that sent a link's handshake, if agents may be offered shortcuts to it.
-pub(super) fn entry_node(settings: &Settings, headers: &Fields) -> Option<Boot> {
-    headers.get(ACCEPTS_SHORTCUTS).filter(|_| is_enabled(settings))?;
+pub(super) fn entry_node(config: &NodeConfig, headers: &Fields) -> Option<Boot> {
+    headers.get(ACCEPTS_SHORTCUTS).filter(|_| is_enabled(config))?;
     node::read_boot(headers)
 }
 

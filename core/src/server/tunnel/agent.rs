@@ -71,7 +71,7 @@ impl AgentConnection {
         admission: Admission,
     ) -> Self {
         Self {
-            stage: Stage::Opening(ServerHandshake::new(now, &admission.settings.limits)),
+            stage: Stage::Opening(ServerHandshake::new(now, &admission.config.limits)),
             waiting: None,
             registration: None,
             streams: Streams::default(),
@@ -93,7 +93,7 @@ impl AgentConnection {
         http: http1::Machine,
         admitted: Admitted,
     ) {
-        let limits = Arc::clone(&self.admission.settings.limits);
+        let limits = Arc::clone(&self.admission.config.limits);
         self.stage = Stage::Opening(ServerHandshake::of(now, http, limits));
         self.claim(now, admitted);
     }

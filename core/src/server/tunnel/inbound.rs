@@ -64,7 +64,7 @@ impl InboundLink {
         admission: Admission,
     ) -> Self {
         Self {
-            stage: Stage::Opening(ServerHandshake::new(now, &admission.settings.limits)),
+            stage: Stage::Opening(ServerHandshake::new(now, &admission.config.limits)),
             calls: StreamMap::default(),
             resets: HeldResets::new(),
             call_actions: VecDeque::new(),
@@ -97,8 +97,8 @@ impl InboundLink {
         let header = request.head.fields.get(AGENT_ADDRESS);
         let peer = header.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
         let (peer, seed) = (peer.unwrap_or(self.peer), self.seed.clone());
-        let Admission { settings, options, snapshot, .. } = &self.admission;
-        let admission = Admission::new(self.admission.is_full(), settings, options, snapshot);
+        let Admission { config, snapshot, .. } = &self.admission;
+        let admission = Admission::new(self.admission.is_full(), config, snapshot);
         let mut agent = AgentConnection::new(now, peer, seed, admission);
         agent.take_over_splice(now, handshake, request);
         Some(agent)
@@ -128,7 +128,7 @@ impl InboundLink {
                 }
             }
             Some(Err(reason)) => self.refuse(now, reason),
-            None if shortcuts::is_splice(&self.admission.settings, &request.head.fields) => {
+            None if shortcuts::is_splice(&self.admission.config, &request.head.fields) => {
                 self.actions.push_back(shortcuts::Action::AcceptSplice(Box::new(request)).into());
             }
             None => match self.admission.link(&request) {
@@ -160,12 +160,12 @@ impl InboundLink {
 
     /// Accepts the handshake, and opens the link on which the peer forwards calls.
     fn link(&mut self, now: Instant, headers: &Fields, mut answer: ResponseHead) {
-        self.entry_node = shortcuts::entry_node(&self.admission.settings, headers);
+        self.entry_node = shortcuts::entry_node(&self.admission.config, headers);
         self.peer_enforces_objects = headers.get(super::ENFORCES_OBJECTS).is_some();
         let Some(handshake) = self.stage.take_handshake() else { return };
-        node::push_boot(&mut answer.fields, self.admission.settings.boot);
+        node::push_boot(&mut answer.fields, self.admission.config.instance_id);
         let tunnel =
-            handshake.into_tunnel(now, answer, &self.admission.settings.identity(), &self.seed);
+            handshake.into_tunnel(now, answer, &self.admission.config.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
     }
 
@@ -239,7 +239,7 @@ impl InboundLink {
                 let mut record = Record::new(now, String::new(), method);
                 record.resumes = crate::protocols::resume::is_attempt(&head);
                 record.is_udp = endpoint.protocol == crate::routing::Protocol::Udp;
-                let window = self.admission.settings.limits.window_bytes;
+                let window = self.admission.config.limits.window_bytes;
                 let call = Call::new(Caller::Node, end, false, window, record);
                 self.calls.insert(stream, Box::new(call));
                 self.with_call(stream, |call, call_actions| {
@@ -292,7 +292,7 @@ impl InboundLink {
     #[cold]
     fn update_held_reset(&mut self, stream: StreamId) {
         let call = self.calls.get(stream).map(|call| &**call);
-        let limits = &self.admission.settings.limits;
+        let limits = &self.admission.config.limits;
         if let Some(reset) = self.resets.update(self.clock.now(), stream, call, limits) {
             self.apply_reset(stream, reset);
         }

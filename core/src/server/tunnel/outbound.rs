@@ -16,9 +16,9 @@ use crate::protocols::rpc::{self, Reset, Word};
 use crate::protocols::tunnel::stage::{Dial, Stage};
 use crate::protocols::tunnel::{self, ClientHandshake, HandshakeEvent, node};
 use crate::routing::{HEADER, Place};
+use crate::server::config::NodeConfig;
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::CallId;
-use crate::server::settings::Settings;
 use crate::server::shortcuts;
 
 /// A link from this worker to another node.
@@ -48,7 +48,7 @@ pub(in crate::server) struct OutboundLink {
     down: bool,
     /// Whether this node applies the cluster's managed rules to the calls that it forwards.
     pub(in crate::server) enforces_objects: bool,
-    settings: Arc<Settings>,
+    config: Arc<NodeConfig>,
 }
 
 impl OutboundLink {
@@ -58,15 +58,15 @@ impl OutboundLink {
         boot: Boot,
         addr: SocketAddr,
         seed: Seed,
-        settings: Arc<Settings>,
+        config: Arc<NodeConfig>,
     ) -> Self {
         Self {
             boot,
             host: format!("{addr}"),
             stage: Stage::Opening(Dial::Connecting(now)),
-            due: Some(now + settings.limits.link_timeout),
+            due: Some(now + config.limits.link_timeout),
             streams: Streams::default(),
-            capacity: settings.limits.streams,
+            capacity: config.limits.streams,
             extra: false,
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
@@ -75,7 +75,7 @@ impl OutboundLink {
             why: None,
             down: false,
             enforces_objects: false,
-            settings,
+            config,
         }
     }
 
@@ -160,14 +160,14 @@ impl OutboundLink {
         // Connecting took one round trip. Scale the handshake timeout by that time, so that a node
         // on a high-latency link is not mistaken for a dead one.
         let trips = now.since(since).saturating_mul(OPEN_ROUND_TRIPS);
-        self.due = Some(since + trips.max(self.settings.limits.link_timeout));
+        self.due = Some(since + trips.max(self.config.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
-        node::push_boot(&mut more, self.settings.boot);
-        shortcuts::announce(&self.settings, &mut more);
+        node::push_boot(&mut more, self.config.instance_id);
+        shortcuts::announce(&self.config, &mut more);
         if self.enforces_objects {
             more.push(super::ENFORCES_OBJECTS.as_bytes(), b"1");
         }
-        let limits = Arc::clone(&self.settings.limits);
+        let limits = Arc::clone(&self.config.limits);
         let mut dice = self.seed.fork("key").roll();
         let handshake = ClientHandshake::new(now, &mut dice, &self.host, LINK_PATH, &more, limits);
         self.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake.for_link())));
@@ -258,8 +258,8 @@ impl OutboundLink {
             return self.close_with_error(Why::Reason(Reason::NotMine), Reason::NotMine);
         }
         let Some(Dial::Upgrading(handshake)) = self.stage.take_handshake() else { return };
-        let me = self.settings.identity();
-        let limits = Arc::clone(&self.settings.limits);
+        let me = self.config.identity();
+        let limits = Arc::clone(&self.config.limits);
         self.stage = Stage::Open(Box::new(handshake.into_tunnel(now, &me, &self.seed, limits)));
     }
 

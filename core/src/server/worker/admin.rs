@@ -23,7 +23,7 @@ impl Worker {
     /// Passes a request to the control plane.
     pub(super) fn start_admin_request(&mut self, asker: Asker, mut request: Request) {
         request.unix = self.unix_time();
-        let (now, limits) = (self.clock.now(), &self.settings.limits);
+        let (now, limits) = (self.clock.now(), &self.config.limits);
         match self.admin_requests.open(now, (self.id, asker), &mut request, limits) {
             Ok(()) => self.send_to_node(ToNode::AdminRequest(Arc::new(request))),
             Err(reason) => self.deliver_reply(asker, answer::error_response(reason, "")),
@@ -35,12 +35,12 @@ impl Worker {
         if let Response::Report(report) = &mut response {
             self.add_fixed_ports(report, open.tenant.is_some());
         }
-        self.deliver_reply(open.asker, self.renderer.response(&self.settings.node_id, &response));
+        self.deliver_reply(open.asker, self.renderer.response(&self.config.node_id, &response));
     }
 
     /// Adds the node's fixed ports to the reports that list them.
     fn add_fixed_ports(&self, report: &mut StatusReport, is_for_tenant: bool) {
-        for (mut address, id) in self.options.fixed_ports.iter().cloned() {
+        for (mut address, id) in self.config.fixed_ports.iter().cloned() {
             if is_for_tenant {
                 // A port can be bound to an internal address.
                 address.set_ip(Ipv4Addr::UNSPECIFIED.into());
@@ -80,7 +80,7 @@ impl Worker {
             // The traffic arrives before the part, so a query sees every request so far.
             self.report_traffic();
         }
-        let (node, registry) = (&self.settings.node_id, &self.snapshot.registry);
+        let (node, registry) = (&self.config.node_id, &self.snapshot.registry);
         let cx = Context { now: self.clock.now(), node, request, registry };
         job.gather_worker(self, &cx);
         self.send_to_node(ToNode::Gathered(query, job));

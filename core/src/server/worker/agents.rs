@@ -18,7 +18,7 @@ impl Worker {
     /// Converts a client connection into an agent connection after a registration on the proxy
     /// port.
     pub(super) fn register(&mut self, conn: ConnId, admitted: Admitted) {
-        let admission = Admission::new(false, &self.settings, &self.options, &self.snapshot);
+        let admission = Admission::new(false, &self.config, &self.snapshot);
         let Some(entry) = self.conns.get_mut(conn) else { return };
         let Kind::Http1(client) = &mut entry.kind else { return };
         self.accepted += 1;
@@ -64,11 +64,11 @@ impl Worker {
 
     /// Sends an agent the public URLs of its endpoint, if the node's configuration allows any.
     pub(super) fn send_urls(&mut self, conn: ConnId, key: &RouteKey) {
-        let public = self.settings.public_url.as_ref();
+        let public = self.config.public_url.as_ref();
         let urls = self.snapshot.urls(public, key);
         let is_due = match key.protocol {
             Protocol::Http => public.is_some(),
-            Protocol::Tcp | Protocol::Udp => self.options.public_ports.is_some(),
+            Protocol::Tcp | Protocol::Udp => self.config.public_ports.is_some(),
         };
         // A private tunnel refuses the connections of public ports.
         if is_due && !self.conns.agent(conn).is_some_and(AgentConnection::is_private) {

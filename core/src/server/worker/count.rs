@@ -134,7 +134,7 @@ impl Worker {
                 LinkState::Avoided => tally.links.avoided += 1,
             }
         }
-        if self.settings.tokens.contains(&Port::Upstream) {
+        if self.config.token_ports.contains(&Port::Upstream) {
             let agents = self.serving.values().filter_map(|conn| self.conns.agent(*conn));
             let ending = agents.filter(|agent| agent.expires_soon(self.clock.now()));
             tally.tunnels.ending = wide(ending.count());

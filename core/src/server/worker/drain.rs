@@ -77,8 +77,8 @@ impl Worker {
             return;
         }
         let now = self.clock.now();
-        let delay = self.settings.drain_delay;
-        let last = now + delay.max(self.settings.grace_period / 2);
+        let delay = self.config.drain_delay;
+        let last = now + delay.max(self.config.grace_period / 2);
         self.lifecycle = Lifecycle::Lingering(now + delay, last);
         self.send_to_node(ToNode::Draining(self.loads.total()));
         self.each_step(Step::Announce);
@@ -88,7 +88,7 @@ impl Worker {
     /// routes to this node.
     pub(super) fn extend_drain_delay(&mut self) {
         if let Lifecycle::Lingering(until, last) = &mut self.lifecycle {
-            *until = (*until).max((self.clock.now() + self.settings.drain_delay).min(*last));
+            *until = (*until).max((self.clock.now() + self.config.drain_delay).min(*last));
         }
     }
 
@@ -153,7 +153,7 @@ impl Worker {
             self.public_ports.stop();
             self.report_ports();
         }
-        let redirect = self.settings.redirect.map(|_| Port::Redirect);
+        let redirect = self.config.https_port.map(|_| Port::Redirect);
         let ports = ports.iter().copied().chain(redirect);
         self.actions.extend(ports.map(Action::Unlisten));
     }
@@ -170,7 +170,7 @@ impl Worker {
         ) {
             return;
         }
-        self.lifecycle = Lifecycle::Closing(self.clock.now() + self.settings.limits.linger_timeout);
+        self.lifecycle = Lifecycle::Closing(self.clock.now() + self.config.limits.linger_timeout);
         self.unlisten(&[Port::Proxy, Port::Upstream, Port::Admin]);
         self.report_final_traffic();
         // This node relays spliced tunnels without parsing them, so it cannot count their calls.
@@ -186,7 +186,7 @@ impl Worker {
             return;
         }
         self.close_all();
-        self.lifecycle = Lifecycle::Leaving(self.clock.now() + self.settings.limits.linger_timeout);
+        self.lifecycle = Lifecycle::Leaving(self.clock.now() + self.config.limits.linger_timeout);
         self.actions.push_back(Action::Unlisten(Port::Gossip));
         self.each_step(Step::Leave);
     }

@@ -173,7 +173,7 @@ impl Worker {
     /// Reports a failed TLS handshake on a port that accepts agents.
     pub(super) fn report_handshake(&mut self, failure: &HandshakeFailure) {
         let HandshakeFailure { port, peer, server_name, error } = failure;
-        let on_proxy_port = *port == Port::Proxy && self.settings.agents_at_proxy;
+        let on_proxy_port = *port == Port::Proxy && self.config.agents_on_proxy_port;
         if self.has_history
             && (on_proxy_port || *port == Port::Upstream)
             && let Some(cause) = Cause::of_handshake(*error)
@@ -195,7 +195,7 @@ impl Worker {
         }
         let subject = grant.map_or("", |grant| &grant.name);
         let is_foreign = holder.as_ref().is_some_and(|it| {
-            self.settings.public_url.is_some() && it.is_foreign_subdomain(&endpoint)
+            self.config.public_url.is_some() && it.is_foreign_subdomain(&endpoint)
                 || self.snapshot.registry.withholds(it, &endpoint)
         });
         if is_foreign {
@@ -204,7 +204,7 @@ impl Worker {
         let patterns = grant.iter().filter(|_| !is_foreign).flat_map(|grant| &grant.endpoints);
         let is_named =
             patterns.filter(|it| it.fits(&endpoint)).map(EndpointPattern::is_single).max();
-        if is_named.is_none() && self.settings.tokens.contains(&Port::Upstream) {
+        if is_named.is_none() && self.config.token_ports.contains(&Port::Upstream) {
             let stranger = Stranger::new(address, cause, on_proxy_port);
             return self.report_stranger(address, stranger.with_claim(endpoint, subject));
         }

@@ -166,7 +166,7 @@ impl Worker {
         let linked = self.links.to(boot).iter().any(|conn| self.is_up(*conn));
         if !linked {
             let now = self.clock.now();
-            self.links.avoid(boot, now, &self.settings.limits);
+            self.links.avoid(boot, now, &self.config.limits);
         }
     }
 
@@ -210,7 +210,7 @@ impl Worker {
 
     fn dial(&mut self, boot: Boot) -> Option<ConnId> {
         let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(boot)?);
-        let mut link = OutboundLink::new(now, boot, to, seed, Arc::clone(&self.settings));
+        let mut link = OutboundLink::new(now, boot, to, seed, Arc::clone(&self.config));
         link.enforces_objects = self.shares_objects;
         if let Some(full) = self.links.to(boot).first().and_then(|first| self.link(*first)) {
             link.mark_extra(full);
@@ -245,7 +245,7 @@ impl Worker {
         let broken = why.is_some();
         self.tally.links.lost += u64::from(broken);
         let now = self.clock.now();
-        let is_new = broken && self.links.avoid(boot, now, &self.settings.limits);
+        let is_new = broken && self.links.avoid(boot, now, &self.config.limits);
         if is_new {
             self.send_to_node(ToNode::LinkLost(boot));
         }

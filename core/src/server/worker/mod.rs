@@ -26,14 +26,12 @@ mod traffic;
 
 use super::admin::{AdminConnection, OpenRequests, Renderer};
 use super::admit::{self, Admission};
-use super::assembly::Assembly;
 use super::bandwidth::Shaper;
 use super::check::Decision;
 use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
+use super::config::NodeConfig;
 use super::connection::{Connection, Role};
 use super::message::{CallId, Message, ToNode, ToWorker};
-use super::options::Options;
-use super::settings::Settings;
 use super::shortcuts::Shortcuts;
 use super::snapshot::Snapshot;
 use super::tally::Tally;
@@ -138,13 +136,14 @@ pub struct Worker {
     lifecycle: Lifecycle,
     /// Whether the first shutdown step must continue, because agents are still moving.
     awaits_agents: bool,
-    settings: Arc<Settings>,
-    options: Arc<Options>,
+    config: Arc<NodeConfig>,
 }
 
 impl Worker {
-    pub(super) fn new(now: Instant, id: WorkerId, assembly: &Assembly, seed: &Seed) -> Self {
+    /// Creates a worker that has no connections or routes and is not ready yet.
+    pub fn new(now: Instant, id: WorkerId, config: &NodeConfig, seed: &Seed) -> Self {
         let seed = seed.fork_at("worker", u64::from(id.0));
+        let shared = config.to_shared();
         Self {
             id,
             conns: Connections::new(),
@@ -157,10 +156,10 @@ impl Worker {
             remainders: SortedMap::new(),
             health: Health::default(),
             pings: Pings::default(),
-            has_history: assembly.history.is_some(),
+            has_history: config.history.is_some(),
             history: history::Refusals::default(),
             shortcuts: Shortcuts::default(),
-            public_ports: PublicPorts::new(id, assembly),
+            public_ports: PublicPorts::new(id, Arc::clone(&shared)),
             serving: SortedMap::new(),
             retired: SortedSet::new(),
             agenda: Agenda::new(),
@@ -178,21 +177,20 @@ impl Worker {
             tally: Tally::default(),
             meter: Meter::default(),
             refusals: Refusals::default(),
-            snapshot: assembly.snapshot(),
+            snapshot: Snapshot::initial(config),
             registry_sweep: None,
-            shares_objects: assembly.shares_objects(),
+            shares_objects: config.shares_objects(),
             rates: Rates::default(),
             deferred: rates::Deferred::default(),
-            shaper: Shaper::new(assembly.workers),
-            workers: assembly.workers,
+            shaper: Shaper::new(config.workers),
+            workers: config.workers,
             admin_requests: OpenRequests::default(),
-            renderer: assembly.render,
+            renderer: config.renderer,
             ready: false,
             listening: true,
             lifecycle: Lifecycle::Serving,
             awaits_agents: false,
-            settings: Arc::clone(&assembly.settings),
-            options: Arc::clone(&assembly.options),
+            config: shared,
         }
     }
 
@@ -201,14 +199,14 @@ impl Worker {
         let info = accepting.map(|(_, info)| *info).unwrap_or_default();
         let now = self.clock.now();
         let beyond = if port == Port::Admin { admit::RESERVE / 2 } else { 0 };
-        let most = self.settings.limits.connections.saturating_add(beyond);
+        let most = self.config.limits.connections.saturating_add(beyond);
         while let Some(inactive) = self.evictable.next(now, &self.conns, most)
             && let Some(entry) = self.conns.get_mut(inactive)
         {
             entry.connection_mut().evict(now);
             self.serve(inactive);
         }
-        let limits = &self.settings.limits;
+        let limits = &self.config.limits;
         let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
             Ok(full) => full,
             Err(reason) => {
@@ -221,15 +219,15 @@ impl Worker {
         let counted = self.tally.ports.of(port);
         counted.accepted += 1;
         counted.open += 1;
-        let admission = Admission::new(full, &self.settings, &self.options, &self.snapshot);
+        let admission = Admission::new(full, &self.config, &self.snapshot);
         let me = (self.id, conn);
         let kind = match port {
             Port::Proxy | Port::Redirect => {
                 let mut client = Client::new(now, me, peer, self.dice.long(), admission);
                 if port == Port::Redirect {
-                    client.redirect = Some(self.settings.redirect.unwrap_or(443));
+                    client.redirect = Some(self.config.https_port.unwrap_or(443));
                 }
-                client.local = info.local.or(self.options.proxy_address);
+                client.local = info.local.or(self.config.proxy_address);
                 match info.endpoint.clone() {
                     Some(endpoint) => {
                         Kind::Tcp(Box::new(TcpConnection::direct(client, endpoint, &info)))
@@ -286,7 +284,7 @@ impl Worker {
             let entry = entry.convert(|client| Kind::Http2(Box::new(client.into_http2(seed))));
             self.conns.insert(conn, entry);
         }
-        let limit_reached = self.consultations >= self.settings.limits.consults;
+        let limit_reached = self.consultations >= self.config.limits.consults;
         if let Some(entry) = self.conns.get_mut(conn) {
             self.tally.count_io(entry.connection().role(), &event);
             if let Kind::Inbound(link) = &mut entry.kind {
@@ -318,9 +316,9 @@ impl Worker {
 
     /// Calls the authorizer with the parts of the worker that it uses.
     fn authorize(&mut self, act: impl FnOnce(&mut Authorizer, &mut Context<'_>)) {
-        let Self { id, conns, actions, snapshot, settings, wall, ready, .. } = self;
+        let Self { id, conns, actions, snapshot, config, wall, ready, .. } = self;
         let (worker, now, wall, is_ready) = (*id, self.clock.now(), *wall, *ready);
-        let mut cx = Context { worker, now, wall, is_ready, snapshot, settings, conns, actions };
+        let mut cx = Context { worker, now, wall, is_ready, snapshot, config, conns, actions };
         act(&mut self.authorizer, &mut cx);
     }
 

@@ -11,17 +11,15 @@ use crate::cluster::management::port::{Failures, key};
 use crate::cluster::management::{OpenPort, Registry};
 use crate::interface::host::port_change::PortChange;
 use crate::routing::{EndpointId, Protocol};
-use crate::server::assembly::Assembly;
+use crate::server::config::NodeConfig;
 use crate::server::message::{Enforced, ToNode};
-use crate::server::options::Options;
 
 /// The changes that a worker's driver has yet to make, and those that have failed.
 #[derive(Debug)]
 pub(super) struct PublicPorts {
     worker: WorkerId,
     workers: u16,
-    options: Arc<Options>,
-    connections: usize,
+    config: Arc<NodeConfig>,
     changes: VecDeque<PortChange>,
     /// The number of changes that the driver has taken and not answered.
     outstanding: usize,
@@ -35,12 +33,11 @@ pub(super) struct PublicPorts {
 }
 
 impl PublicPorts {
-    pub(super) fn new(worker: WorkerId, assembly: &Assembly) -> Self {
+    pub(super) fn new(worker: WorkerId, config: Arc<NodeConfig>) -> Self {
         Self {
             worker,
-            workers: assembly.workers.max(1),
-            options: Arc::clone(&assembly.options),
-            connections: assembly.settings.limits.connections,
+            workers: config.workers.max(1),
+            config,
             changes: VecDeque::new(),
             outstanding: 0,
             failures: SortedMap::new(),
@@ -118,12 +115,14 @@ impl PublicPorts {
     }
 
     fn request(&mut self, (number, protocol): (u16, Protocol), endpoint: Option<EndpointId>) {
-        let Some(address) = self.options.public_address(number) else {
+        let Some(address) = self.config.public_address(number) else {
             return self.set_failure((number, protocol), endpoint.map(|_| OUTSIDE.into()));
         };
-        let flow_limits = (self.connections, self.options.udp_reply_rate);
+        let flow_limits = (self.config.limits.connections, self.config.udp_reply_rate);
         let change = PortChange { address, protocol, endpoint, flow_limits };
-        self.changes.extend((!self.is_stopped).then_some(change));
+        if !self.is_stopped {
+            self.changes.push_back(change);
+        }
     }
 
     fn set_failure(&mut self, port: (u16, Protocol), cause: Option<String>) {

@@ -17,7 +17,7 @@ impl Worker {
     /// Asks the control plane to check a new connection against the per-address connection quota,
     /// if one applies.
     pub(super) fn claim_connection(&mut self, conn: ConnId, port: Port, peer: IpAddr) {
-        let Some(claim) = self.options.connection_claim(&self.settings, port, peer) else { return };
+        let Some(claim) = self.config.connection_claim(port, peer) else { return };
         if let Some(entry) = self.conns.get_mut(conn) {
             entry.quota_state = QuotaState::Pending;
         }

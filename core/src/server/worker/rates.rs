@@ -82,8 +82,8 @@ impl Worker {
     }
 
     fn rate_limit(&self, quota: Quota, key: impl FnOnce() -> RateKey) -> Option<RateLimit> {
-        let most = self.settings.quotas.get(quota)?;
-        Some(RateLimit { key: key(), most, workers: self.settings.quotas.workers })
+        let most = self.config.quotas.get(quota)?;
+        Some(RateLimit { key: key(), most, workers: self.config.quotas.workers })
     }
 
     fn tenant_rate_limit(&self, endpoint: &EndpointId) -> Option<RateLimit> {

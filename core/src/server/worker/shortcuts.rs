@@ -77,7 +77,7 @@ impl Worker {
             && let Some(Kind::Inbound(inbound)) = self.conns.get(link).map(|entry| &entry.kind)
             && let Some(first) = inbound.entry_node
             && self.shortcuts.count_relayed(now, (link, chosen.place))
-                == self.settings.shortcut_requests
+                == self.config.shortcut_requests
             && self.tunnels_of(endpoint) <= EXACT_WEIGHT_MAX
             && (self.snapshot.registry.tunnel_limits(endpoint.id.tenant_name()))
                 .is_none_or(|limits| limits.tunnels.is_none())
@@ -146,7 +146,7 @@ impl Worker {
             if let Some((token, _)) = token {
                 more.push(b"Authorization", &[b"Bearer ", token.as_bytes()].concat());
             }
-            let limits = || Arc::clone(&self.settings.limits);
+            let limits = || Arc::clone(&self.config.limits);
             let (host, target) = (to.to_string(), format!("/pico/v1/listener/{}", key.id));
             let asks = ClientHandshake::new(now, &mut seed.roll(), &host, &target, &more, limits());
             let half = SpliceHalf::to_node(now, conn, asks, limits());

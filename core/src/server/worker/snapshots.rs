@@ -45,7 +45,7 @@ impl Worker {
     /// Sends new URLs to the agents that the changes since `before` affect.
     fn apply_managed_rules(&mut self, before: &Registry) {
         self.registry_sweep.get_or_insert(self.clock.now() + SWEEP_DELAY);
-        let public = self.settings.public_url.as_ref();
+        let public = self.config.public_url.as_ref();
         let Registry { domains, hosts, ports, .. } = &*self.snapshot.registry;
         let assigned = hosts.changes_since(&before.hosts).into_iter().map(str::parse::<EndpointId>);
         // A custom domain can be the usual host name of another endpoint.

@@ -62,7 +62,7 @@ impl Worker {
 
     /// Sends all traffic so far to the control plane, including the progress of open calls.
     pub(super) fn report_traffic(&mut self) {
-        let (now, slow) = (self.clock.now(), self.options.slow_request());
+        let (now, slow) = (self.clock.now(), self.config.slow_request);
         let has_calls = self.tally.requests.in_flight > 0;
         let mut send = |batch: Option<_>| {
             self.actions.extend(batch.map(|batch| ToNode::Traffic(batch).send()));

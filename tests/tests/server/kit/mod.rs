@@ -24,7 +24,7 @@ use pico_core::internal::passwords::PasswordCheck;
 use pico_core::internal::records::Batch;
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{
-    Assembly, Message, Node, Options, Stored, ToDriver, ToNode, ToVerifier, ToWorker, Worker,
+    Message, Node, NodeConfig, StoredState, ToDriver, ToNode, ToVerifier, ToWorker, Worker,
 };
 use pico_core::internal::{Principal, Role};
 use pico_core::note::Note;
@@ -89,7 +89,7 @@ pub struct Rig {
     pub public_ports: BTreeMap<(u16, &'static str), String>,
     /// The port numbers that another program uses.
     pub busy_ports: BTreeSet<u16>,
-    assembly: Assembly,
+    config: NodeConfig,
     letters: VecDeque<(Address, Message)>,
     /// Whether each worker has finished shutting down. The last entry is for the control plane.
     pub done: Vec<bool>,
@@ -101,7 +101,9 @@ impl Rig {
     }
 
     pub fn with(workers: u16, settings: Settings) -> Self {
-        Self::of(Assembly::bare(workers, Arc::new(settings)))
+        let mut config = NodeConfig::from(settings);
+        config.workers = workers;
+        Self::of(config)
     }
 
     /// Creates a node that has gossip enabled but no peers yet.
@@ -109,18 +111,17 @@ impl Rig {
         let gossip =
             gossip_settings(&settings.node_id, settings.boot, "10.0.0.1:8004".parse().unwrap());
         let membership = Membership { gossip, join: Vec::new(), abort: false };
-        let bare = Assembly::bare(workers, Arc::new(settings));
-        Self::of(Assembly { membership: Some(membership), ..bare })
+        Self::with(workers, settings).reconfigured(|config| config.membership = Some(membership))
     }
 
-    fn of(assembly: Assembly) -> Self {
-        let (now, workers) = (START, assembly.workers);
+    pub fn of(config: NodeConfig) -> Self {
+        let (now, workers) = (START, config.workers);
         let seed = Seed::from_u64(5);
-        let worker = |id| assembly.worker(now, WorkerId(id), &seed);
+        let worker = |id| Worker::new(now, WorkerId(id), &config, &seed);
         let count = usize::from(workers);
         let mut rig = Self {
             now,
-            node: assembly.control_plane(now, &Seed::from_u64(6)),
+            node: Node::new(now, &config, &Seed::from_u64(6)),
             workers: (0..workers).map(worker).collect(),
             ids: vec![ConnIds::new(Side::Accepted); count],
             out: BTreeMap::new(),
@@ -148,38 +149,33 @@ impl Rig {
             sent_to_driver: Vec::new(),
             public_ports: BTreeMap::new(),
             busy_ports: BTreeSet::new(),
-            assembly,
+            config,
         };
         rig.settle();
         rig
     }
 
-    /// Starts over with a node whose assembly `change` has modified.
-    pub fn reassembled(mut self, change: impl FnOnce(&mut Assembly)) -> Self {
-        change(&mut self.assembly);
-        Self::of(self.assembly)
-    }
-
-    pub fn with_options(self, options: Options) -> Self {
-        self.reassembled(|node| node.options = Arc::new(options))
+    /// Starts over with a node whose configuration `change` has modified.
+    pub fn reconfigured(mut self, change: impl FnOnce(&mut NodeConfig)) -> Self {
+        change(&mut self.config);
+        Self::of(self.config)
     }
 
     /// Makes the admin port render the details of its responses, as `pico server` does.
     pub fn with_details(self) -> Self {
-        self.reassembled(|node| node.render = Renderer::Detailed(pico_io::admin::render))
+        self.reconfigured(|node| node.renderer = Renderer::Detailed(pico_io::admin::render))
     }
 
     pub fn with_history(self) -> Self {
-        self.reassembled(|node| {
+        self.reconfigured(|node| {
             node.history = Some(pico_core::internal::history::Options::default());
         })
     }
 
     /// Gives the node empty storage, whose writes the test must answer.
     pub fn with_storage(self) -> Self {
-        let empty =
-            Stored { wall: Wall::from_unix(0), records: Vec::new(), revocations: Vec::new() };
-        self.reassembled(|node| node.storage = Some(empty))
+        let empty = StoredState::new(Wall::from_unix(0), Vec::new(), Vec::new());
+        self.reconfigured(|node| node.storage = Some(empty))
     }
 
     /// Accepts a connection on `port`.

@@ -32,7 +32,7 @@ fn only_a_node_with_a_provider_announces_login_to_agents() {
         Upgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Protocol: pico.rpc.v1\r\n\
         Sec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
     for (mut world, values) in
-        [(World::new(), &["1"][..]), (World::with(|_, it| it.login = None), &[])]
+        [(World::new(), &["1"][..]), (World::with(|config| config.login = None), &[])]
     {
         let rig = &mut world.cluster.nodes[0];
         let agent = rig.accept(0, Port::Upstream);

@@ -66,7 +66,7 @@ fn cookies_are_host_only_lax_and_hidden_from_scripts() {
 #[test]
 fn plain_http_uses_cookies_that_browsers_accept_and_keeps_the_public_port() {
     let mut world =
-        World::with(|it, _| it.public_url = PublicUrl::parse("http://*.example.com:8001"));
+        World::with(|config| config.public_url = PublicUrl::parse("http://*.example.com:8001"));
     let end = world.log_in("app.example.com:8001", &ann());
     assert_eq!(end.location(), "http://app.example.com:8001/");
     let line = end.all("set-cookie")[0];

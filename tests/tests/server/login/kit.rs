@@ -10,7 +10,7 @@ use pico_core::host::{Action, Address, Input, Port};
 use pico_core::id::StreamId;
 use pico_core::internal::login::{self, AllowList, Failure, Identity, Redemption};
 use pico_core::internal::rules::{Authentication, Rule, Rules};
-use pico_core::internal::server::{Message, Options, ToDriver, ToNode};
+use pico_core::internal::server::{Message, NodeConfig, ToDriver, ToNode};
 use pico_core::routing::{Hosts, PublicUrl};
 use pico_core::server::Settings;
 use pico_sim::login::sha256;
@@ -56,12 +56,12 @@ pub(super) struct Response(pub(super) String);
 
 impl World {
     pub(super) fn new() -> Self {
-        Self::with(|_, _| ())
+        Self::with(|_| ())
     }
 
-    pub(super) fn with(change: impl Fn(&mut Settings, &mut Options)) -> Self {
+    pub(super) fn with(change: impl Fn(&mut NodeConfig)) -> Self {
         let node = |at: usize| {
-            let mut settings = Settings {
+            let settings = Settings {
                 node_id: format!("n{at}"),
                 boot: boot(at),
                 public_url: PublicUrl::parse("https://*.example.com"),
@@ -70,10 +70,10 @@ impl World {
                 ),
                 ..Settings::default()
             };
-            let mut options = Options::default();
-            options.login = Some(Arc::new(settings_with(&[SECRET])));
-            change(&mut settings, &mut options);
-            Rig::with(1, settings).with_options(options)
+            let mut config = NodeConfig::from(settings);
+            config.login = Some(Arc::new(settings_with(&[SECRET])));
+            change(&mut config);
+            Rig::of(config)
         };
         let mut cluster = Cluster::of(vec![node(0), node(1)]);
         for endpoint in ["app", "wiki", "dev"] {
@@ -295,8 +295,8 @@ pub(super) fn ann() -> Identity {
     user("ann@example.com", &[])
 }
 
-pub(super) fn require_tokens(settings: &mut Settings, _: &mut Options) {
-    settings.tokens = vec![Port::Proxy];
+pub(super) fn require_tokens(config: &mut NodeConfig) {
+    config.token_ports = vec![Port::Proxy];
 }
 
 fn split_url(url: &str) -> (&str, &str) {

@@ -147,9 +147,9 @@ fn navigation_that_keeps_the_origin_of_the_providers_form_has_its_session() {
 #[test]
 fn neither_a_client_nor_a_trusted_proxy_can_name_the_user() {
     for is_trusted in [false, true] {
-        let mut world = World::with(|settings, options| {
-            require_tokens(settings, options);
-            settings
+        let mut world = World::with(|config| {
+            require_tokens(config);
+            config
                 .trusted_proxies
                 .extend(is_trusted.then(|| "192.0.2.0/24".parse::<ipnet::IpNet>().unwrap()));
         });
@@ -194,7 +194,7 @@ fn token_admits_a_program_only_if_the_node_verifies_tokens() {
     accept_tokens(&mut world);
     assert_eq!([own, usual].map(|it| world.ask(GET, it).status()), [401, 401]);
 
-    let mut world = World::with(|settings, _| settings.tokens = vec![Port::Admin]);
+    let mut world = World::with(|config| config.token_ports = vec![Port::Admin]);
     accept_tokens(&mut world);
     assert_eq!([own, usual].map(|it| world.ask(GET, it).status()), [401, 401]);
 
@@ -240,7 +240,7 @@ fn tcp_connection_needs_a_token_whatever_its_cookie_or_path() {
 
 #[test]
 fn node_without_a_provider_admits_no_browser() {
-    let mut world = World::with(|_, options| options.login = None);
+    let mut world = World::with(|config| config.login = None);
     assert_eq!(world.navigate("https://app.example.com/").status(), 403);
     assert!(world.call("GET https://app.example.com/hooks/a", FORGED).values("user").is_empty());
     world.call("GET https://dev.example.com/pico/v1/logout", "");
@@ -326,10 +326,9 @@ fn rule_that_replaces_the_login_with_other_credentials_closes_websockets() {
 #[test]
 fn change_of_a_managed_rule_closes_websockets() {
     let mut world = logged_in();
-    let with_login = management_kit::node(0).reassembled(|node| {
-        let settings = Arc::make_mut(&mut node.settings);
-        settings.public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
-        Arc::make_mut(&mut node.options).login = Some(Arc::new(settings_with(&[SECRET])));
+    let with_login = management_kit::node(0).reconfigured(|node| {
+        node.public_url = pico_core::routing::PublicUrl::parse("https://*.example.com");
+        node.login = Some(Arc::new(settings_with(&[SECRET])));
     });
     let rig = &mut management_kit::managed(with_login);
     management_kit::set_clock(rig, START);

@@ -5,7 +5,7 @@ use crate::server::kit::{Agent, At, Cluster, Rig, data};
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::host::{Address, Port};
 use pico_core::id::StreamId;
-use pico_core::internal::server::{Message, Options, ToNode};
+use pico_core::internal::server::{Message, ToNode};
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::rpc::{Reset, Word};
@@ -138,9 +138,9 @@ fn pings_do_not_postpone_the_idle_timeout() {
     for (record, expected) in
         [(&b"\x03\0\0\0\0"[..], Some(Reason::Canceled)), (b"\0\0\0\0\x01x", None)]
     {
-        let mut options = Options::default();
-        options.tcp_idle_timeout = Some(Duration::from_secs(3));
-        let mut rig = Rig::new(1).with_options(options);
+        let mut rig = Rig::new(1).reconfigured(|config| {
+            config.tcp_idle_timeout = Some(Duration::from_secs(3));
+        });
         let mut agent = agent(&mut rig, KEY);
         let client = rig.ask(0, &offer());
         let (stream, _) = agent.called(&mut rig);

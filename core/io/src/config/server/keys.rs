@@ -163,7 +163,7 @@ const PROXY_TIMEOUTS: &[Key<Server>] = &[
     key("proxy.timeout.udp-idle", "DURATION", "2m")
         .help("End a UDP flow after it has carried no datagram for this long")
         .set(|s, text| {
-            crate::config::positive(text).map(|found| s.options.udp_idle_timeout = Some(found))
+            crate::config::positive(text).map(|found| s.options.udp_idle_timeout = found)
         }),
     key("proxy.timeout.discard", "DURATION", "1m")
         .help("Maximum time to discard the rest of a request body after the response has been sent")
@@ -356,14 +356,15 @@ const ADMIN: &[Key<Server>] = &[
         )
         .set(|s, text| {
             // `None` stands for the default.
-            s.options.slow_request = Some(timeout(text)?).filter(|it| it.as_millis() != 1_000);
+            s.options.slow_request = timeout(text)?;
             Ok(())
         }),
     key("admin.endpoint-metrics", "NUMBER", "off")
         .help("Export Prometheus metrics by endpoint, for up to this many endpoints")
         .set(|s, text| {
             let is_off = text.eq_ignore_ascii_case("off");
-            s.endpoint_metrics = if is_off { 0 } else { count(text, 10_000).map_err(or_off)? };
+            s.options.endpoint_metrics =
+                if is_off { 0 } else { count(text, 10_000).map_err(or_off)? };
             Ok(())
         }),
     key("admin.allowed-hosts", "NAME...!", "")

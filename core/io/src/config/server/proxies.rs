@@ -7,7 +7,7 @@ use ipnet::IpNet;
 impl Server {
     /// Reports each port that requires a PROXY protocol header although no peer may send one.
     pub(super) fn check_proxy_protocol(&self, errors: &mut ConfigErrors) {
-        if !self.options.layer4_networks(&self.node).is_empty()
+        if !self.node_config().layer4_networks().is_empty()
             || errors.mentions("proxy.trusted-proxies")
             || errors.mentions("proxy.layer4-proxies")
         {

@@ -20,7 +20,7 @@ pub(super) fn parse(text: &str) -> Result<Option<PortRange>, String> {
     let is_number = host.is_some_and(|it| it.parse::<u32>().is_ok());
     let numbers = numbers.filter(|_| !is_number).ok_or_else(wrong)?;
     let ip = host.map(|host| address(&format!("{host}:{}", numbers.start()))).transpose()?;
-    Ok(Some(PortRange { ip: ip.map(|it| it.ip()), numbers }))
+    Ok(Some(PortRange::new(ip.map(|address| address.ip()), numbers)))
 }
 
 impl Server {
@@ -39,7 +39,9 @@ impl Server {
 
     /// Describes why the public ports may not work.
     pub(super) fn public_port_warnings(&self) -> Vec<String> {
-        let Some(PortRange { ip, numbers }) = &self.options.public_ports else { return Vec::new() };
+        let Some(PortRange { ip, numbers, .. }) = &self.options.public_ports else {
+            return Vec::new();
+        };
         let (first, last) = (numbers.start(), numbers.end());
         let overlap = ephemeral_ports().filter(|it| it.start() <= last && first <= it.end());
         let overlap = overlap.map(|it| {
@@ -73,7 +75,7 @@ mod tests {
             (":1 - 2", "::".parse().ok(), 1..=2),
             ("[::1]:1-2", "::1".parse().ok(), 1..=2),
         ] {
-            assert_eq!(parse(text), Ok(Some(PortRange { ip, numbers })), "{text}");
+            assert_eq!(parse(text), Ok(Some(PortRange::new(ip, numbers))), "{text}");
         }
         for wrong in ["0-9", "9-1", "1-65536", "1-2,4-5", "-", "10.0.0.1", "20000:29999"] {
             assert!(parse(wrong).is_err(), "{wrong}");

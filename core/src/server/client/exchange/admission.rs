@@ -294,7 +294,7 @@ fn without_endpoint(
     own_response: &mut Option<Box<Reply>>,
 ) -> Halt {
     let is_open = !admission.snapshot.registry.is_pending
-        && !admission.settings.tokens.contains(&Port::Proxy);
+        && !admission.config.token_ports.contains(&Port::Proxy);
     let is_answered =
         is_open && reason == Reason::MissingEndpoint && head.method == Method::OPTIONS;
     let answer = own_response.take().filter(|_| is_answered).map(Halt::Answer);

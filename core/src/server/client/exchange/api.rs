@@ -21,9 +21,7 @@ impl Client {
     /// Returns whether a request is for the API.
     #[inline]
     pub(super) fn is_api_request(&self, head: &RequestHead) -> bool {
-        self.admission.options.tenant_api
-            && head.target().starts_with(PATH)
-            && self.serves_api(head)
+        self.admission.config.tenant_api && head.target().starts_with(PATH) && self.serves_api(head)
     }
 
     /// A service's scripts could read the dashboard's token, so the host must select no endpoint.

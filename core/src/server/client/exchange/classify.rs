@@ -65,9 +65,9 @@ impl Exchange {
         let (mut record, admission) = (client.record(&head), &client.admission);
         self.request.grpc = self.http2 && http2::is_grpc(&head.fields);
         (self.request.vary, self.request.page) =
-            (Vary::of(&head, &admission.options), Page::of(&head.fields));
+            (Vary::of(&head, &admission.config), Page::of(&head.fields));
         let endpoint = admission.endpoint(&head);
-        if client.settings.log_requests {
+        if client.config.log_requests {
             record.endpoint =
                 endpoint.as_ref().map_or_else(|_| String::new(), |id| id.as_str().into());
         }
@@ -77,7 +77,7 @@ impl Exchange {
             .as_ref()
             .and_then(|_| admission.visit(&mut head, endpoint.as_ref().ok()));
         let address = admission.rate_limit_key(&head.fields, client.peer.ip());
-        let hops = max_forwards::count(&mut head, version, &client.settings.node_id);
+        let hops = max_forwards::count(&mut head, version, &client.config.node_id);
         let reuse = match &hops {
             _ if admission.is_full() => Reuse::Full,
             // Close the connection, as for any other invalid request.

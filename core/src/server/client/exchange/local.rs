@@ -223,7 +223,7 @@ impl Exchange {
         client.pages += 1;
         let id = self.request.call.as_ref().map_or("", |call| call.record.id.as_str());
         let has_dashboard =
-            error.0 == Reason::MissingEndpoint && client.admission.options.tenant_api;
+            error.0 == Reason::MissingEndpoint && client.admission.config.tenant_api;
         let html = if has_dashboard { DASHBOARD_LINK } else { "" };
         error_page::respond(&client.admission.snapshot.error_page, head, error, id, html)
     }

@@ -90,7 +90,7 @@ impl Exchange {
     pub(super) fn session_checked(&mut self, client: &Client, expires: Option<Instant>) {
         self.request.login.iter_mut().for_each(|login| login.expires = expires);
         let user =
-            self.session().filter(|_| client.settings.log_requests).map(|it| it.user.name().into());
+            self.session().filter(|_| client.config.log_requests).map(|it| it.user.name().into());
         self.request.call.iter_mut().for_each(|call| call.record.subject.clone_from(&user));
     }
 
@@ -193,7 +193,7 @@ impl Exchange {
         cookie::strip_response(&mut head.fields);
         // A cache recognizes neither a session nor `X-Pico-Authorization` as credentials.
         let replaces_login =
-            self.request.token.is_some() && !client.settings.tokens.contains(&Port::Proxy);
+            self.request.token.is_some() && !client.config.token_ports.contains(&Port::Proxy);
         if (replaces_login || self.session().is_some()) && !head.status.is_informational() {
             cookie::make_private(&mut head.fields);
         }
@@ -260,7 +260,7 @@ impl Exchange {
         let snapshot = &client.admission.snapshot;
         let list = snapshot.rules.allow_list(&site.endpoint).filter(|_| login.depends_on_rule);
         let rule = snapshot.rules.of(&site.endpoint);
-        let requires_tokens = client.settings.tokens.contains(&Port::Proxy);
+        let requires_tokens = client.config.token_ports.contains(&Port::Proxy);
         // A list cannot be empty, so removing its last user means replacing the rule.
         let needs_other_credentials = login.depends_on_rule
             && list.is_none()

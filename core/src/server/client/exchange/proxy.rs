@@ -28,7 +28,7 @@ impl Exchange {
         let (Some(call), Ok(endpoint)) = (call, endpoint) else { return };
         let access = token.as_ref().and_then(|token| token.access());
         if let Some(subject) =
-            access.map(Access::name).filter(|it| !it.is_empty() && client.settings.log_requests)
+            access.map(Access::name).filter(|it| !it.is_empty() && client.config.log_requests)
         {
             call.record.subject = Some(subject.into());
         }
@@ -46,12 +46,12 @@ impl Exchange {
             }
         };
         let context = RequestContext {
-            settings: &client.settings,
+            config: &client.config,
             peer: client.peer.ip(),
             address: &client.address,
             scheme: client.scheme,
-            trusted: client.settings.trusts(client.peer.ip()),
-            only_client: client.admission.options.forwards_only_client,
+            trusted: client.config.is_trusted_proxy(client.peer.ip()),
+            only_client: client.admission.config.forwards_only_client,
             version,
             upgrade,
             certificate: client.certificate.as_deref(),
@@ -180,7 +180,7 @@ impl Exchange {
             return;
         };
         if let Word::Response { head, .. } = &mut word {
-            forward::response(head, &client.settings);
+            forward::response(head, &client.config);
             let fields = &head.fields;
             self.request.can_end_with_status = self.request.grpc
                 && http2::is_grpc(fields)

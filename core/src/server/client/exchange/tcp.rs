@@ -23,10 +23,10 @@ impl Exchange {
         let TcpRequest { way, transport, endpoint, head, resumption, .. } = request;
         let (peer, local) = (client.peer, client.local);
         let origin =
-            Origin { peer, local, client: client.settings.client(peer.ip(), &head.fields) };
+            Origin { peer, local, client: client.config.client_address(peer.ip(), &head.fields) };
         let id = forward::request_id(&head.fields, client.next_salt());
         let mut record = Record::new(client.clock.now(), id.clone(), Some(Method::CONNECT));
-        if client.settings.log_requests {
+        if client.config.log_requests {
             record.endpoint = endpoint.as_ref().map_or("", |id| id.as_str()).into();
             record.path = way.name().into();
         }

@@ -27,17 +27,17 @@ impl Client {
     pub(super) fn is_permission_request(&self, head: &RequestHead) -> bool {
         head.target().starts_with(PREFIX)
             && head.method == Method::GET
-            && self.settings.trusts(self.peer.ip())
+            && self.config.is_trusted_proxy(self.peer.ip())
             && head.fields.get("x-forwarded-for").is_none()
             && host_of(head).is_ok_and(|host| host_name(host).is_none())
-            && !self.admission.options.selects_by_header(&head.fields)
+            && !self.admission.config.selects_by_header(&head.fields)
     }
 
     fn permission(&self, name: &str) -> Permission {
         if self.admission.snapshot.rules.hosts.has_exact(name) {
             return Permission::Granted;
         }
-        match self.settings.public_url.as_ref().and_then(|url| url.endpoint(name.as_bytes())) {
+        match self.config.public_url.as_ref().and_then(|url| url.endpoint(name.as_bytes())) {
             // The name is the public domain itself.
             Some(Err(Reason::MissingEndpoint)) => Permission::Granted,
             Some(Ok(id)) if id.as_str() == DOCTOR => Permission::Granted,

@@ -106,7 +106,7 @@ impl Exchange {
 
     /// Returns the subject of the client's token, if there is a per-token rate limit.
     pub(super) fn subject(&self, client: &Client) -> Option<RevokedName> {
-        client.settings.quotas.get(Quota::TokenRequests)?;
+        client.config.quotas.get(Quota::TokenRequests)?;
         self.request.token.as_ref()?.access()?.subject().cloned()
     }
 

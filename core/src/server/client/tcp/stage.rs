@@ -30,7 +30,7 @@ impl Stage {
         let may_be_check = info.server_name.is_none()
             && !info.is_udp
             && info.proxy.is_none_or(|proxy| proxy.ip().to_canonical() == peer)
-            && client.admission.options.is_layer4_proxy(&client.settings, peer);
+            && client.admission.config.is_layer4_proxy(peer);
         let transport = if info.is_udp { Transport::Udp } else { Transport::Tcp };
         let request = Box::new(TcpRequest::direct(transport, endpoint));
         if may_be_check {

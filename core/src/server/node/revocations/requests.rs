@@ -47,7 +47,7 @@ impl Node {
     pub(in crate::server::node) fn edit_revocations(&mut self, request: &Request, mut edit: Edit) {
         if let Edit::Add { revocation, .. } = &mut edit {
             let meant = self
-                .settings
+                .config
                 .endpoint_at(&revocation.name.text())
                 .filter(|_| !revocation.of.has_issuer());
             let why = misspelling(revocation, &self.snapshot.registry)

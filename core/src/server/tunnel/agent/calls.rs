@@ -58,7 +58,7 @@ impl AgentConnection {
                     // for a free stream is always the shorter of the two.
                     .then(|| {
                         now + queue_timeout(others())
-                            .min(self.admission.settings.limits.response_timeout / 2)
+                            .min(self.admission.config.limits.response_timeout / 2)
                     }),
             };
             let mut word = Some(word);

@@ -43,7 +43,7 @@ impl AgentConnection {
             // Reject the replacement token if it does not cover the endpoint. Also reject it if its
             // subject differs and quotas count tunnels per subject. The tunnel then keeps its
             // current token, and the agent reconnects when that token expires.
-            let counted = self.admission.settings.quotas.counts_tunnels_by_token();
+            let counted = self.admission.config.quotas.counts_tunnels_by_token();
             let may_follow = |lease: &Lease, access: &Access| {
                 !lease.is_over() && (!counted || lease.access().subject() == access.subject())
             };
@@ -131,7 +131,7 @@ impl AgentConnection {
     pub(super) fn tick_lease(&mut self, now: Instant) {
         while let Some(registration) = &mut self.registration
             && let Some((_, lease)) = registration.lease.as_deref_mut()
-            && let Some(due) = lease.tick(now, self.admission.settings.grace_period)
+            && let Some(due) = lease.tick(now, self.admission.config.grace_period)
         {
             match due {
                 Due::Renew => self.ask_to_move(now),

@@ -74,11 +74,11 @@ impl AgentConnection {
             return self.postpone(now, &admitted, why, suspension());
         }
         let subject = admitted.token.as_ref().and_then(|(_, access)| access.subject());
-        let (settings, options) = (&self.admission.settings, &self.admission.options);
+        let config = &self.admission.config;
         // The upstream port has already counted its connections when it accepted them.
-        let connection = options.connection_claim(settings, Port::Upstream, self.peer.ip());
+        let connection = config.connection_claim(Port::Upstream, self.peer.ip());
         let mut claims = Vec::from_iter(connection.filter(|_| admitted.origin.on_proxy_port));
-        claims.extend(settings.quotas.tunnel(&admitted.key.id, subject));
+        claims.extend(config.quotas.tunnel(&admitted.key.id, subject));
         let limits = registry.tunnel_limits(admitted.key.id.tenant_name());
         if admitted.shortcut.is_some() && limits.is_some_and(|it| it.tunnels.is_some()) {
             // The shortcut could take the tunnel that one of the tenant's agents needs.
@@ -115,16 +115,16 @@ impl AgentConnection {
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
-        if admitted.shortcut.is_some_and(|it| it.first != self.admission.settings.boot) {
+        if admitted.shortcut.is_some_and(|it| it.first != self.admission.config.instance_id) {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
         let Admitted { key, answer, token, shortcut, origin } = admitted;
         let Some(mut handshake) = self.stage.take_handshake() else { return };
         if key.protocol != Protocol::Http {
-            handshake.limits = Arc::new(tcp::tunnel_limits(&self.admission.settings.limits));
+            handshake.limits = Arc::new(tcp::tunnel_limits(&self.admission.config.limits));
         }
         let tunnel =
-            handshake.into_tunnel(now, answer, &self.admission.settings.identity(), &self.seed);
+            handshake.into_tunnel(now, answer, &self.admission.config.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));
         self.registration = Some(Box::new(Registration {
             key,

@@ -172,7 +172,7 @@ impl Authorizer {
     ) -> Option<T> {
         let mut flow = Flow {
             settings: cx.snapshot.login.as_ref()?,
-            public: cx.settings.public_url.as_ref()?,
+            public: cx.config.public_url.as_ref()?,
             now: cx.wall?.as_unix(),
             rng: &mut self.logins.rng,
             notice: None,

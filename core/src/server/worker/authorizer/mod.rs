@@ -23,9 +23,9 @@ use crate::cluster::management::grants;
 use crate::interface::host::{Action, Port};
 use crate::server::access::Access;
 use crate::server::check::Decision;
+use crate::server::config::NodeConfig;
 use crate::server::connection::Connection;
 use crate::server::message::{Message, ToDriver, ToNode, ToVerifier};
-use crate::server::settings::Settings;
 use crate::server::snapshot::Snapshot;
 use crate::server::tunnel::agent::AgentConnection;
 use holders::Holders;
@@ -60,7 +60,7 @@ pub(super) struct Context<'a> {
     pub(super) wall: Option<Wall>,
     pub(super) is_ready: bool,
     pub(super) snapshot: &'a Arc<Snapshot>,
-    pub(super) settings: &'a Settings,
+    pub(super) config: &'a NodeConfig,
     pub(super) conns: &'a mut Connections,
     pub(super) actions: &'a mut VecDeque<Action<Message>>,
 }
@@ -183,7 +183,7 @@ impl Authorizer {
             grants::restrict(&cx.snapshot.registry, presented.0, holder, cx.unix())
                 .map_err(TokenError::Other)
         });
-        let subdomains = cx.settings.public_url.is_some();
+        let subdomains = cx.config.public_url.is_some();
         self.has_plain_names |= found.as_ref().is_ok_and(|holder| holder.plain_names);
         let access = found.map(|holder| {
             Access::new(cx.now, holder).with_subdomains(subdomains).among(&cx.snapshot.registry)

@@ -4,8 +4,8 @@ use super::{Facts, Preface, Rejection, Verdict, Wire};
 use pico_core::internal::client_hello::{self, HELLO_MAX, Parsed};
 use pico_core::internal::postgres::{self, Opening};
 use pico_core::internal::rules::Rules;
+use pico_core::internal::server::NodeConfig;
 use pico_core::routing::PublicUrl;
-use pico_core::server::Settings;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -21,11 +21,11 @@ pub struct Passthrough {
 
 impl Passthrough {
     /// Creates the preface with the initial rules of a node.
-    pub fn new(settings: &Settings) -> Self {
+    pub fn new(config: &NodeConfig) -> Self {
         Self {
-            rules: RwLock::new(settings.endpoints.rules()),
-            is_used: settings.endpoints.rules().uses_passthrough().into(),
-            public_url: settings.public_url.clone(),
+            rules: RwLock::new(Arc::clone(&config.rules)),
+            is_used: config.rules.uses_passthrough().into(),
+            public_url: config.public_url.clone(),
         }
     }
 

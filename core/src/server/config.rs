@@ -1,0 +1,343 @@
+//! The configuration of a node.
+
+mod proxies;
+
+use super::admin::Renderer;
+use super::certificates::Row;
+use super::node::Membership;
+use super::status::About;
+use super::stored_state::StoredState;
+use crate::access::endpoints::Rules;
+use crate::access::quotas::Quotas;
+use crate::basics::id::Boot;
+use crate::basics::limits::Limits;
+use crate::basics::prelude::*;
+use crate::cluster::history;
+use crate::cluster::management::token::InviteWriter;
+use crate::interface::host::Port;
+use crate::protocols::head::Fields;
+use crate::protocols::{rpc, udp};
+use crate::proxy::error_page::ErrorPage;
+use crate::proxy::traffic::SLOW_DEFAULT;
+use crate::routing::{EndpointId, HEADER, PublicUrl};
+use ipnet::IpNet;
+
+/// The configuration of a node. Create all state machines of one node from the same value.
+///
+/// Start with [`NodeConfig::new`], and then assign the fields that you need. The configuration has
+/// no listen addresses, because the driver owns the sockets.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
+pub struct NodeConfig {
+    /// The number of workers that the driver runs, at least 1. The default is 1.
+    pub workers: u16,
+    /// Size limits and timeouts.
+    pub limits: Arc<Limits>,
+    /// What earlier runs have stored. With `None`, the default, the node never asks its driver to
+    /// store anything, and keeps tenants, rules and revocations only in memory.
+    pub storage: Option<StoredState>,
+
+    /// The ports that require a token: any of [`Port::Proxy`], [`Port::Upstream`] and
+    /// [`Port::Admin`]. By default, no port does. The admin API is read-only unless its port
+    /// requires a token.
+    pub token_ports: Vec<Port>,
+    /// The initial access rules for the proxy port. They take precedence over the rules of the
+    /// management API.
+    pub rules: Arc<Rules>,
+    /// Quotas and rate limits per address, token and endpoint. If [`Quotas::workers`] is 0, the
+    /// node uses [`workers`](Self::workers).
+    pub quotas: Quotas,
+    /// The host names that the admin port accepts besides IP addresses and `localhost`, without
+    /// trailing dots. The default is an empty list, which prevents DNS rebinding. `None` accepts
+    /// every name.
+    pub admin_hosts: Option<Vec<String>>,
+
+    /// The public URL of endpoints, such as `https://*.example.com`. The node sends it to agents.
+    pub public_url: Option<PublicUrl>,
+    /// The port number in the HTTPS redirects of [`Port::Redirect`]. `None` means 443.
+    pub https_port: Option<u16>,
+    /// Whether agents may also register on the proxy port. The default is `false`.
+    pub agents_on_proxy_port: bool,
+    /// Whether the proxy port serves the tenants' part of the admin API. The default is `false`.
+    pub tenant_api: bool,
+    /// Whether clients may use HTTP/2. The default is `true`.
+    pub http2: bool,
+    /// Whether to ignore the `x-pico-endpoint` header of clients, and route by host name only. The
+    /// default is `false`.
+    pub ignore_endpoint_header: bool,
+
+    /// The networks of proxies in front of this node whose `X-Forwarded-*` headers are trusted.
+    pub trusted_proxies: Vec<IpNet>,
+    /// The networks of proxies that forward TCP connections unchanged. Their HTTP headers come from
+    /// clients, and so are not trusted.
+    pub layer4_proxies: Vec<IpNet>,
+    /// Whether `X-Forwarded-For` names only the client, and not the trusted proxies. The default is
+    /// `false`.
+    pub forwards_only_client: bool,
+    /// Whether to forward the client certificate to services in the `Client-Cert` header. The
+    /// default is `false`.
+    pub forward_client_cert: bool,
+    /// Whether to add a `Via` header to forwarded messages. With `false`, the default, requests get
+    /// a `CDN-Loop` header instead, so that loops are still detected.
+    pub via: bool,
+
+    /// The address to which the proxy port is bound. TCP services receive it as the destination of
+    /// a connection for which the driver reports no other.
+    pub proxy_address: Option<SocketAddr>,
+    /// The numbers that the management API can assign as public ports. The driver must then call
+    /// [`Host::poll_port_change`](crate::host::Host::poll_port_change).
+    pub public_ports: Option<PortRange>,
+    /// How long a connection to a TCP endpoint may carry no data before it is reset. By default,
+    /// there is no limit.
+    pub tcp_idle_timeout: Option<Duration>,
+    /// How long a UDP flow may carry no datagram. The default is two minutes.
+    pub udp_idle_timeout: Duration,
+
+    /// How long the node keeps accepting requests after a graceful shutdown starts, so that load
+    /// balancers have time to deregister it. Each new request restarts the delay, up to half of the
+    /// grace period. The default is 5 seconds.
+    pub drain_delay: Duration,
+    /// The maximum duration of a graceful shutdown. The default is one minute.
+    pub grace_period: Duration,
+    /// When to ask agents to move to other nodes of the cluster.
+    pub rebalance: Rebalance,
+    /// The threshold for offering an agent a shortcut, which is a direct tunnel to the node that
+    /// forwards its calls. The offer is made once one node forwards this many calls to one tunnel
+    /// within 10 seconds. The default is 1,000, and 0 disables shortcuts on this node.
+    pub shortcut_requests: u32,
+
+    /// Whether to emit a log event for every request. The default is `true`.
+    pub log_requests: bool,
+    /// The latency from which a request counts as slow. The default is one second.
+    pub slow_request: Duration,
+    /// The maximum number of endpoints that get metrics of their own. The default is 0.
+    pub endpoint_metrics: usize,
+
+    // The remaining fields are not part of the stable API. Most describe features that need the
+    // TLS and HTTP clients of Pico's own driver.
+    /// The node's name, which appears in logs, in gossip and in the `Via` header.
+    #[doc(hidden)]
+    pub node_id: String,
+    /// The ID of this run of the node. With ID 0, the node is in no cluster and accepts no links.
+    #[doc(hidden)]
+    pub instance_id: Boot,
+    /// The cluster to join, or `None` for a standalone node.
+    #[doc(hidden)]
+    pub membership: Option<Membership>,
+    /// The version, runtime and start time of the running program.
+    #[doc(hidden)]
+    pub build_info: About,
+    /// Whether the node enforces managed objects, for which the driver must deliver all messages.
+    #[doc(hidden)]
+    pub management: bool,
+    /// The settings of the history, if the node keeps one.
+    #[doc(hidden)]
+    pub history: Option<history::Options>,
+    /// Formats the pages and reports of the admin port.
+    #[doc(hidden)]
+    pub renderer: Renderer,
+    /// The initial template of the error pages for browsers.
+    #[doc(hidden)]
+    pub error_page: ErrorPage,
+    /// The initial settings for browser login, if the node has a provider.
+    #[doc(hidden)]
+    pub login: Option<Arc<crate::server::login::Settings>>,
+    /// Writes the invites of new credentials.
+    #[doc(hidden)]
+    pub invites: Option<Arc<dyn InviteWriter>>,
+    /// Whether the driver runs an ACME client.
+    #[doc(hidden)]
+    pub acme: bool,
+    /// The names in `acme.domains`, which tenants cannot claim.
+    #[doc(hidden)]
+    pub acme_domains: Vec<String>,
+    /// The zone of the DNS responder, such as `_acme-challenge.example.com`.
+    #[doc(hidden)]
+    pub challenge_zone: Option<String>,
+    /// The certificates from files, at startup.
+    #[doc(hidden)]
+    pub certificate_files: Arc<Vec<Row>>,
+    /// Whether the proxy port requires client certificates, for the agents' access reports.
+    #[doc(hidden)]
+    pub proxy_requires_certificate: bool,
+    /// Whether the gossip port accepts only queries for an IP address or `localhost`.
+    #[doc(hidden)]
+    pub check_gossip_host: bool,
+    /// The address and the TCP endpoint of each fixed port, for the status API and the metrics.
+    #[doc(hidden)]
+    pub fixed_ports: Vec<(SocketAddr, EndpointId)>,
+    /// The endpoints that have a fixed UDP port.
+    #[doc(hidden)]
+    pub udp_endpoints: Vec<EndpointId>,
+    /// The limit on UDP replies to one address, in bytes per second.
+    #[doc(hidden)]
+    pub udp_reply_rate: usize,
+}
+
+impl NodeConfig {
+    /// Creates the configuration of a node with one worker.
+    ///
+    /// The node takes its name and instance ID from the gossip settings in `membership`. A single
+    /// server is a cluster of one, with no seeds in [`Membership::join`].
+    pub fn new(membership: Membership) -> Self {
+        let gossip = &membership.gossip;
+        Self {
+            node_id: gossip.id.to_string(),
+            instance_id: gossip.boot,
+            build_info: About { started_ms: gossip.generation, ..About::default() },
+            admin_hosts: Some(Vec::new()),
+            check_gossip_host: gossip.addr.ip().to_canonical().is_loopback(),
+            via: false,
+            management: true,
+            history: Some(history::Options::default()),
+            membership: Some(membership),
+            ..Self::minimal()
+        }
+    }
+
+    /// Describes a standalone node that needs nothing from its driver but sockets and time.
+    #[doc(hidden)]
+    pub fn minimal() -> Self {
+        Self {
+            workers: 1,
+            limits: Arc::default(),
+            storage: None,
+            token_ports: Vec::new(),
+            rules: Arc::default(),
+            quotas: Quotas::default(),
+            admin_hosts: None,
+            public_url: None,
+            https_port: None,
+            agents_on_proxy_port: false,
+            tenant_api: false,
+            http2: true,
+            ignore_endpoint_header: false,
+            trusted_proxies: Vec::new(),
+            layer4_proxies: Vec::new(),
+            forwards_only_client: false,
+            forward_client_cert: false,
+            via: true,
+            proxy_address: None,
+            public_ports: None,
+            tcp_idle_timeout: None,
+            udp_idle_timeout: udp::IDLE_TIMEOUT,
+            drain_delay: Duration::from_secs(5),
+            grace_period: Duration::from_mins(1),
+            rebalance: Rebalance::default(),
+            shortcut_requests: 1_000,
+            log_requests: true,
+            slow_request: SLOW_DEFAULT,
+            endpoint_metrics: 0,
+            node_id: "pico".into(),
+            instance_id: Boot(0),
+            membership: None,
+            build_info: About::default(),
+            management: false,
+            history: None,
+            renderer: Renderer::Released(None),
+            error_page: ErrorPage::default(),
+            login: None,
+            invites: None,
+            acme: false,
+            acme_domains: Vec::new(),
+            challenge_zone: None,
+            certificate_files: Arc::default(),
+            proxy_requires_certificate: false,
+            check_gossip_host: false,
+            fixed_ports: Vec::new(),
+            udp_endpoints: Vec::new(),
+            udp_reply_rate: udp::Flows::REPLY_RATE,
+        }
+    }
+
+    /// Returns the copy that a state machine keeps. It omits the stored records, which are large
+    /// and only needed at startup.
+    pub(super) fn to_shared(&self) -> Arc<Self> {
+        let mut config = self.clone();
+        config.storage = None;
+        if config.quotas.workers == 0 {
+            config.quotas.workers = config.workers;
+        }
+        Arc::new(config)
+    }
+
+    /// Returns whether the node restores managed objects, which workers must wait for.
+    pub(super) fn has_stored_objects(&self) -> bool {
+        self.management && self.storage.as_ref().is_some_and(StoredState::has_objects)
+    }
+
+    /// Returns whether the node receives and enforces the managed objects of other nodes.
+    pub(super) fn shares_objects(&self) -> bool {
+        let has_keys = |membership: &Membership| !membership.gossip.keys.is_empty();
+        self.management && self.membership.as_ref().is_none_or(has_keys)
+    }
+
+    /// Returns the endpoint that `host` names under the public URL.
+    pub(super) fn endpoint_at(&self, host: &str) -> Option<EndpointId> {
+        self.public_url.as_ref()?.endpoint(host.as_bytes())?.ok()
+    }
+
+    /// Returns whether the `x-pico-endpoint` header selects the endpoint of a client request.
+    pub(super) fn selects_by_header(&self, fields: &Fields) -> bool {
+        !self.ignore_endpoint_header && fields.get(HEADER).is_some()
+    }
+
+    /// Returns the address of the public port with this number, if `proxy.ports` includes it.
+    pub(super) fn public_address(&self, number: u16) -> Option<SocketAddr> {
+        let range = self.public_ports.as_ref()?;
+        if !range.numbers.contains(&number) {
+            return None;
+        }
+        let ip = match range.ip {
+            Some(ip) => ip,
+            None => self.proxy_address?.ip(),
+        };
+        Some(SocketAddr::new(ip, number))
+    }
+
+    /// Returns the identity that the node sends in a tunnel's hello.
+    pub(super) fn identity(&self) -> rpc::Identity {
+        let agent = concat!("pico/", env!("CARGO_PKG_VERSION")).into();
+        rpc::Identity { id: self.node_id.clone(), agent }
+    }
+}
+
+/// Rebalancing settings: when and how fast a node with more than its share of the cluster's
+/// upstreams asks agents to move.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Rebalance {
+    /// How far a node may exceed its share, in thousandths of the share. `None` disables
+    /// rebalancing.
+    pub threshold_permille: Option<u32>,
+    /// The fraction of its upstreams that a node asks to move per second, in thousandths. Rounded
+    /// up to at least one upstream.
+    pub rate_permille: u32,
+    /// A node with this many upstreams or fewer asks none to move.
+    pub least: u64,
+}
+
+impl Default for Rebalance {
+    fn default() -> Self {
+        Self { threshold_permille: Some(200), rate_permille: 5, least: 50 }
+    }
+}
+
+/// The port numbers that a node can assign to TCP and UDP endpoints.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct PortRange {
+    /// The IP address to listen on. `None` stands for that of the proxy port.
+    #[doc(hidden)]
+    pub ip: Option<IpAddr>,
+    /// The port numbers.
+    #[doc(hidden)]
+    pub numbers: core::ops::RangeInclusive<u16>,
+}
+
+impl PortRange {
+    /// Creates a range of ports on `ip`, or on the IP address of [`NodeConfig::proxy_address`].
+    pub const fn new(ip: Option<IpAddr>, numbers: core::ops::RangeInclusive<u16>) -> Self {
+        Self { ip, numbers }
+    }
+}
