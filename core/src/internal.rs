@@ -97,7 +97,6 @@ pub mod history {
 
 /// Building blocks of hosts and their drivers.
 pub mod host {
-    pub use crate::interface::host::port_change::PortChange;
     pub use crate::interface::host::race::{ATTEMPT_DELAY, Race};
     pub use crate::interface::host::recipient::Recipient;
 }

@@ -40,7 +40,7 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::interface::host::{Action, Address, Event, Host, Input, Notice};
+use crate::interface::host::{Action, Address, Event, Host, Input, Notice, SocketOptions};
 use crate::interface::note::Note;
 use crate::protocols::rpc;
 
@@ -538,16 +538,13 @@ impl Host for Agent {
         self.services.is_tcp(conn)
     }
 
-    fn socket_path(&self, conn: ConnId) -> Option<&str> {
-        self.io.socket_path(conn)
-    }
-
-    fn is_udp(&self, conn: ConnId) -> bool {
-        self.services.is_udp(conn)
-    }
-
-    fn is_half_open(&self, conn: ConnId) -> bool {
-        self.health.is_half_open(conn)
+    fn socket_options(&self, conn: ConnId) -> SocketOptions<'_> {
+        SocketOptions {
+            unix_path: self.io.socket_path(conn),
+            udp: self.services.is_udp(conn),
+            half_open: self.health.is_half_open(conn),
+            watch_route: self.tunnels.uplinks.get(conn).is_some(),
+        }
     }
 
     fn begins_request(&self, conn: ConnId) -> bool {
@@ -556,10 +553,6 @@ impl Host for Agent {
 
     fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {
         self.tunnels.uplinks.retired()
-    }
-
-    fn watches_route(&self, conn: ConnId) -> bool {
-        self.tunnels.uplinks.get(conn).is_some()
     }
 
     fn notice(&self, notice: Notice) -> Option<Message> {

@@ -317,12 +317,10 @@ pub struct TcpOptions {
     pub proxy_protocol: Option<ProxyProtocol>,
     /// Whether only clients with a token of the agent's own user may connect.
     pub private: bool,
-    /// Whether the driver supports [`Host::is_half_open`](crate::host::Host::is_half_open).
-    #[doc(hidden)]
+    /// Whether the driver supports [half-open](crate::host::SocketOptions::half_open) checks.
     pub half_open: bool,
     /// Whether the listener forwards UDP flows instead (`spec/udp.md`). The other options must then
-    /// have their defaults, and the driver must support [`Host::is_udp`](crate::host::Host::is_udp).
-    #[doc(hidden)]
+    /// have their defaults, and the driver must support [UDP](crate::host::SocketOptions::udp).
     pub udp: bool,
 }
 

@@ -97,8 +97,9 @@ macro_rules! wrap_host {
                 self.0.is_contended(conn)
             }
 
-            fn socket_path(&self, conn: $crate::basics::id::ConnId) -> Option<&str> {
-                self.0.socket_path(conn)
+            fn socket_options(&self, conn: $crate::id::ConnId) -> $crate::host::SocketOptions<'_> {
+                let unix_path = self.0.socket_options(conn).unix_path;
+                $crate::host::SocketOptions { unix_path, ..Default::default() }
             }
 
             fn poll_event(&mut self) -> Option<$crate::interface::event::Event> {

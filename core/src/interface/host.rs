@@ -9,12 +9,15 @@ mod notice;
 pub(crate) mod port_change;
 pub(crate) mod race;
 pub(crate) mod recipient;
+mod socket_options;
 
 pub use crate::basics::fault::Fault;
 pub use crate::basics::port::Port;
 pub use crate::protocols::socket::{Event, Protocol};
 pub use app::{App, Held, Io, Raw};
 pub use notice::{ConnectionInfo, HandshakeFailure, Notice};
+pub use port_change::PortChange;
+pub use socket_options::SocketOptions;
 
 use crate::basics::id::{AskId, ConnId};
 use crate::basics::machine::Machine;
@@ -24,6 +27,9 @@ use crate::basics::wall::Wall;
 use crate::interface::note::Note;
 
 /// A state machine that owns connections and performs I/O through a driver.
+///
+/// Every driver needs the two required methods. The methods that return `bool`, and those about
+/// round-trip times and retired tunnels, are hints for tuning sockets, which a driver can ignore.
 #[doc(alias = "ConnectionOwner")]
 pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Letter>> {
     /// The type of the messages that this host exchanges with other state machines in its process.
@@ -45,6 +51,16 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// any size up to the driver's buffer.
     #[doc(alias = "read_capacity")]
     fn room(&self, conn: ConnId) -> usize;
+
+    /// Returns the kind of socket to open for `conn`. Call this method for each [`Action::Dial`].
+    #[expect(deprecated, reason = "released hosts can override these methods")]
+    fn socket_options(&self, conn: ConnId) -> SocketOptions<'_> {
+        SocketOptions {
+            half_open: self.is_half_open(conn),
+            watch_route: self.watches_route(conn),
+            ..SocketOptions::default()
+        }
+    }
 
     /// Returns `true` if `conn` is waiting for the rest of a message.
     ///
@@ -76,55 +92,26 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
 
     /// Returns `true` if `conn` carries a connection of a TCP endpoint, raw or in a WebSocket. Such
     /// a connection has no timeout, so the driver should report its failure even while not reading.
-    #[doc(hidden)]
     fn is_forwarded(&self, conn: ConnId) -> bool {
         self.is_raw(conn)
-    }
-
-    /// Returns the path of the Unix socket to dial for `conn`, instead of the address in the action.
-    #[doc(hidden)]
-    fn socket_path(&self, _conn: ConnId) -> Option<&str> {
-        None
-    }
-
-    /// Returns `true` if `conn` leads to a UDP service. The driver must then exchange datagrams, and
-    /// convert them to and from the encoding in `spec/udp.md`.
-    #[doc(hidden)]
-    fn is_udp(&self, _conn: ConnId) -> bool {
-        false
-    }
-
-    /// Returns `true` if `conn` is dialed only to test a port. The driver should withhold the last
-    /// ACK of the TCP handshake, so that the listening program never sees the connection.
-    #[doc(hidden)]
-    fn is_half_open(&self, _conn: ConnId) -> bool {
-        false
     }
 
     /// Returns the tunnels that have outlived a heartbeat timeout. Each that is still interrupted
     /// comes with the earliest time at which its undelivered data can have been written. The driver
     /// should limit TCP's retransmission backoff on those.
-    #[doc(hidden)]
     fn retired_tunnels(&self) -> Vec<(ConnId, Option<crate::Instant>)> {
         Vec::new()
     }
 
-    /// Returns `true` if `conn` is being dialed to a server. The driver should then watch the route
-    /// to that address, and report [`Notice::NetworkChanged`].
-    #[doc(hidden)]
-    fn watches_route(&self, _conn: ConnId) -> bool {
-        false
-    }
-
-    /// Returns `true` if the outbox of `conn` begins with the first byte of an HTTP/1 request.
-    #[doc(hidden)]
+    /// Returns `true` if the outbox of `conn` begins with the first byte of an HTTP/1 request. A
+    /// driver with in-process services uses this to tell whether a service has read a request.
     fn begins_request(&self, _conn: ConnId) -> bool {
         false
     }
 
-    /// Removes and returns the next public port to open or close. Call this after each turn.
-    #[doc(hidden)]
-    fn poll_port_change(&mut self) -> Option<port_change::PortChange> {
+    /// Removes and returns the next public port to open or close. If the node has public ports, call
+    /// this method after each turn of the event loop until it returns `None`.
+    fn poll_port_change(&mut self) -> Option<PortChange> {
         None
     }
 
@@ -141,6 +128,20 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     /// `None` if the host does not need the notice.
     fn notice(&self, _notice: Notice) -> Option<Self::Letter> {
         None
+    }
+
+    /// Returns the default of [`SocketOptions::half_open`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `socket_options`")]
+    fn is_half_open(&self, _conn: ConnId) -> bool {
+        false
+    }
+
+    /// Returns the default of [`SocketOptions::watch_route`].
+    #[doc(hidden)]
+    #[deprecated(note = "use `socket_options`")]
+    fn watches_route(&self, _conn: ConnId) -> bool {
+        false
     }
 
     /// Does nothing, and is never called.

@@ -33,7 +33,7 @@ fn session_on(mut rig: Rig, mut node: Node) -> (Rig, Node, StreamId, ConnId) {
 #[test]
 fn network_change_replaces_only_a_tunnel_that_does_not_respond() {
     let (mut rig, mut node) = up();
-    assert!(rig.agent.watches_route(node.conn));
+    assert!(rig.agent.socket_options(node.conn).watch_route);
     change_network(&mut rig);
     node.pump(&mut rig);
     rig.wait(Duration::from_secs(9));

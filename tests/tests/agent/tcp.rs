@@ -217,7 +217,7 @@ fn checked(header: Option<ProxyProtocol>, half_open: bool) -> Rig {
 /// Answers a check with a greeting, and waits for the next check. Returns what the agent has sent.
 fn greet(rig: &mut Rig, greeting: &[u8]) -> String {
     let conn = rig.dialed(SERVICE);
-    assert!(!rig.agent.is_half_open(conn));
+    assert!(!rig.agent.socket_options(conn).half_open);
     rig.connect(conn);
     greeting.chunks(1).for_each(|byte| rig.receive(conn, byte));
     assert!(rig.finished.contains(&conn) && !rig.closed.contains(&conn));
@@ -247,7 +247,7 @@ fn mysql_and_ssh_see_at_most_one_health_check() {
         greet(&mut proxied, greeting);
         for mut rig in [proxied, checked(None, true)] {
             let conn = rig.dialed(SERVICE);
-            assert!(rig.agent.is_half_open(conn));
+            assert!(rig.agent.socket_options(conn).half_open);
             rig.connect(conn);
             assert!(rig.closed.contains(&conn) && !rig.finished.contains(&conn));
         }
@@ -268,7 +268,7 @@ fn service_does_not_see_the_check_that_follows_a_timeout() {
         rig.dialed(SERVICE);
         rig.pass([&mut node], 6);
         let conn = rig.dialed(SERVICE);
-        assert!(rig.agent.is_half_open(conn) && !node.tunnel.is_peer_healthy());
+        assert!(rig.agent.socket_options(conn).half_open && !node.tunnel.is_peer_healthy());
         rig.connect(conn);
         rig.pass([&mut node], 30);
         assert!(node.tunnel.is_peer_healthy() && rig.dials.is_empty() && rig.finished.is_empty());

@@ -32,10 +32,9 @@ use crate::sys::{half_open, unix_socket};
 use crate::transport::wire::{Channel, Event, Origin, PendingHandshakes, Stop, Wires};
 use listeners::{Listeners, Occupancy};
 use messages::{Aborted, Messages};
-use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, Wire};
+use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, PortChange, Wire};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::internal::agent::InProcess;
-use pico_core::internal::host::PortChange;
 use pico_core::internal::server::Protocol;
 use pico_core::note::{Distrust, Note};
 use pico_core::{Instant, Outbox, Turn, Wall};
@@ -472,19 +471,20 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
     fn act(&mut self, host: &H, action: Action<H::Letter>) {
         match action {
             Action::Dial { conn, to, wire } => {
-                if host.watches_route(conn) {
+                let options = host.socket_options(conn);
+                if options.watch_route {
                     self.network.watch(self.now, to.ip());
                 }
                 let (socket, wire) = match InProcess::index_of(wire) {
                     Some(index) => (Socket::Pipe(self.messages.post.dial(index, to)), Wire::Plain),
-                    None if let Some(path) = host.socket_path(conn) => {
+                    None if let Some(path) = options.unix_path => {
                         (Socket::Dialing(Box::pin(unix_socket::connect::<P>(path.into()))), wire)
                     }
-                    None if host.is_udp(conn) => match ServiceSocket::connect(to) {
+                    None if options.udp => match ServiceSocket::connect(to) {
                         Ok(socket) => (Socket::Udp(Box::new(socket)), wire),
                         Err(error) => (Socket::Dialing(Box::pin(async { Err(error) })), wire),
                     },
-                    None if host.is_half_open(conn) => {
+                    None if options.half_open => {
                         (Socket::Dialing(Box::pin(half_open::connect::<P>(to))), wire)
                     }
                     None => (Socket::Dialing(Box::pin(P::connect(to))), wire),

@@ -13,7 +13,7 @@ use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::timers::Agenda;
-use crate::interface::host::{Action, Event, Fault, Host, Input, Notice, Port};
+use crate::interface::host::{Action, Event, Fault, Host, Input, Notice, Port, SocketOptions};
 
 /// Forwards the connections that are accepted on [`Port::Proxy`] to one TCP endpoint.
 #[derive(Debug)]
@@ -237,8 +237,8 @@ impl Host for Forwarder {
         self.session(conn).and_then(|session| session.socket(conn)).map_or(0, |(_, room)| room)
     }
 
-    fn watches_route(&self, conn: ConnId) -> bool {
-        !self.is_raw(conn)
+    fn socket_options(&self, conn: ConnId) -> SocketOptions<'_> {
+        SocketOptions { watch_route: !self.is_raw(conn), ..SocketOptions::default() }
     }
 
     fn notice(&self, notice: Notice) -> Option<Message> {

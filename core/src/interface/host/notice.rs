@@ -33,7 +33,6 @@ pub enum Notice {
     /// dead without an error, and a server that was unreachable may be reachable now.
     NetworkChanged,
     /// The driver has opened or closed a public port, or has failed to listen for this reason.
-    #[doc(hidden)]
     PortChanged(Box<super::port_change::PortChange>, Result<(), String>),
 }
 
@@ -78,7 +77,7 @@ pub struct ConnectionInfo {
     pub proxy: Option<SocketAddr>,
     /// The TCP endpoint to which the connection's bytes are forwarded without being parsed.
     pub endpoint: Option<EndpointId>,
-    /// Whether the connection stands for a UDP flow to `endpoint`.
-    #[doc(hidden)]
+    /// Whether the connection stands for a UDP flow to `endpoint`. Its bytes are then datagrams in
+    /// the stream encoding of `spec/udp.md`.
     pub is_udp: bool,
 }
