@@ -2219,8 +2219,8 @@
   replace: ".or(jsonwebtoken::dangerous::insecure_decode_claims(token).ok()).ok_or(Unverified::Signature)"
   killed-by: { tests: [e2e::token_checks] }
 - name: expired-token-is-accepted
-  file: core/io/src/auth/policy.rs
-  find: "if over <= now && !again"
+  file: core/src/access/auth/claims.rs
+  find: "if accepted_until <= now && !is_recheck"
   replace: "if false"
   killed-by: { tests: [e2e::token_checks] }
 - name: token-needs-no-expiry
@@ -2234,12 +2234,12 @@
   replace: "false && (claims.contains_key(\"nbf\"))"
   killed-by: { tests: [e2e::token_checks] }
 - name: token-can-be-issued-in-the-future
-  file: core/io/src/auth/policy.rs
+  file: core/src/access/auth/claims.rs
   find: "if issued > latest &&"
   replace: "if false &&"
   killed-by: { tests: [e2e::token_checks] }
 - name: signed-token-can-be-a-credential
-  file: core/io/src/auth/policy.rs
+  file: core/src/access/auth/claims.rs
   find: "if grant.is_credential()"
   replace: "if false"
   killed-by: { tests: [e2e::token_checks] }
@@ -2249,15 +2249,30 @@
   replace: "Some(_) => Ok(None),"
   killed-by: { tests: [e2e::token_checks] }
 - name: verifier-ignores-revoked-ids
-  file: core/io/src/auth/revocations.rs
-  find: "RevokedName::new(id))]"
-  replace: "RevokedName::new(&id[..0]))]"
+  file: core/src/access/auth/claims.rs
+  find: "RevokedName::new(id))"
+  replace: "RevokedName::new(&id[..0]))"
   killed-by: { tests: [e2e::token_checks] }
 - name: verifier-ignores-revocations-with-an-issuer
-  file: core/io/src/auth/revocations.rs
+  file: core/src/access/auth/claims.rs
   find: "[name.with_issuer(&issuer), name]"
   replace: "[name]"
   killed-by: { tests: [e2e::token_checks] }
+- name: verifier-trusts-the-driver-despite-a-revocation
+  file: core/src/server/verifier.rs
+  find: claims.find_revocation(&self.revocations, self.unix_time).is_some()
+  replace: "false"
+  killed-by: { tests: [server::verifier] }
+- name: read-only-claims-have-full-access
+  file: core/src/server/verifier.rs
+  find: else if claims.read_only
+  replace: else if false
+  killed-by: { tests: [server::verifier] }
+- name: verifier-starts-without-the-stored-revocations
+  file: core/src/server/verifier.rs
+  find: verifier.receive(update);
+  replace: drop(update);
+  killed-by: { tests: [server::verifier] }
 - name: agent-token-passes-a-login
   file: core/io/src/auth/policy.rs
   find: "token::audience(\"proxy\")"

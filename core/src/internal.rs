@@ -1,5 +1,6 @@
 //! Items for Pico's own crates. They are not part of the stable API and can change in any release.
 
+pub use crate::access::auth::claims::{ClaimsError, expiry_warning_period};
 pub use crate::access::auth::principal::{Principal, Role, TokenError};
 pub use crate::basics::backoff::Backoff;
 
@@ -166,6 +167,7 @@ pub mod proxy_protocol {
 
 /// The state machines of a node, with all features, and their messages.
 pub mod server {
+    pub use crate::access::auth::claims::TokenClaims;
     pub use crate::access::quotas::rates::RateReceipt;
     pub use crate::proxy::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::proxy::traffic::Counts as TrafficCounts;
@@ -179,6 +181,7 @@ pub mod server {
     pub use crate::server::node::Node;
     pub use crate::server::snapshot::Snapshot;
     pub use crate::server::stored_state::StoredState;
+    pub use crate::server::verifier::{TokenCheck, Verifier};
     pub use crate::server::worker::Worker;
 }
 

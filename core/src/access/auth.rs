@@ -5,6 +5,7 @@
 //! message and authorizes the request with the [`Grant`] that the
 //! verifier returns.
 
+pub(crate) mod claims;
 pub(crate) mod index;
 pub(crate) mod invite;
 pub(crate) mod jwt;

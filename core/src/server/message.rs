@@ -5,6 +5,8 @@ use super::admin::{Request, Response};
 use super::cluster_query::Job;
 use super::domains::{Answer, Lookup};
 use super::snapshot::Snapshot;
+use super::verifier::TokenCheck;
+use crate::access::auth::claims::TokenClaims;
 use crate::access::auth::index::Update;
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Revocation, RevokedName, Token};
@@ -371,6 +373,8 @@ pub enum ToVerifier {
         /// The worker's managed objects, or `None` while the node may lack some.
         registry: Option<Arc<Registry>>,
     },
+    /// The response to a [`ToDriver::CheckToken`]: the claims, if the token is genuine.
+    TokenChecked(Box<TokenCheck>, Option<Box<TokenClaims>>),
     /// Keys or rules may have changed.
     VerifyAgain,
     /// The complete set of revocations.
@@ -393,6 +397,8 @@ pub enum ToDriver {
     LookUpDomain(Box<Lookup>),
     /// Compare a password with its hash, and send [`ToWorker::PasswordChecked`] to all workers.
     CheckPassword(Box<PasswordCheck>),
+    /// Decide whether a token is genuine.
+    CheckToken(Box<TokenCheck>),
     /// Redeem a code at the login provider, and respond with [`ToWorker::CodeRedeemed`].
     RedeemCode(Box<login::Redemption>),
     /// Log an event of a login.
@@ -441,6 +447,7 @@ impl ToDriver {
             Self::LookUpDomain(_) => Recipient::Resolver,
             Self::CheckPassword(_) => Recipient::Passwords,
             Self::RedeemCode(_) | Self::LogLogin(_) => Recipient::Login,
+            Self::CheckToken(_) => Recipient::Tokens,
             Self::Webhook(_) => Recipient::Webhook,
             Self::Preface(_) => Recipient::Preface,
         };

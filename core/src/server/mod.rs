@@ -39,6 +39,7 @@ pub(crate) mod stored_state;
 mod tally;
 mod traffic;
 mod tunnel;
+pub(crate) mod verifier;
 pub(crate) mod worker;
 
 #[doc(hidden)]

@@ -11,8 +11,8 @@ use jsonwebtoken::{Header, decode_header};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revoked, RevokedName, Token};
 use pico_core::internal::management::CredentialError;
-use pico_core::internal::revocations::{CLOCK_SKEW, Index};
-use pico_core::internal::{Principal, Role, TokenError};
+use pico_core::internal::revocations::Index;
+use pico_core::internal::{ClaimsError, Principal, Role, TokenError, expiry_warning_period};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -335,43 +335,21 @@ pub fn has_audience(claims: &Claims, audience: &str) -> bool {
 
 /// Checks the token's validity period (`exp`, `nbf` and `iat`). Returns a `Grant` with the token's
 /// subject and remaining lifetime.
-fn check_validity(claims: &Claims, Occasion { now, again }: Occasion) -> Result<Grant, Refusal> {
-    let (subject, id) = (identifier(claims, "sub")?, identifier(claims, "jti")?);
-    let name: String = subject.iter().flat_map(|name| name.chars()).take(NAME_MAX).collect();
-    let expired = || Refusal::Expired(name.clone());
-    let ends = date(claims, "exp").ok_or_else(expired)?;
-    let (over, latest) = (ends.saturating_add(CLOCK_SKEW), now.saturating_add(CLOCK_SKEW));
-    if over <= now && !again {
-        return Err(expired());
+fn check_validity(claims: &Claims, occasion: Occasion) -> Result<Grant, Refusal> {
+    let mut token = revocations::read_identity(claims)?;
+    token.id = identifier(claims, "jti")?;
+    let expired = || Refusal::Expired(token.display_name());
+    token.expires = Some(date(claims, "exp").ok_or_else(expired)?);
+    if claims.contains_key("nbf") {
+        // A token with a malformed start never becomes valid.
+        token.not_before = Some(date(claims, "nbf").unwrap_or(u64::MAX));
     }
-    if claims.contains_key("nbf") && date(claims, "nbf").is_none_or(|begins| begins > latest) {
-        return Err(Refusal::NotYetValid);
-    }
-    let issued = issue_time(claims).unwrap_or(0);
-    // The time is 0 until the driver has reported it.
-    if issued > latest && now > 0 && !again {
-        return Err(Refusal::NotYetIssued);
-    }
-    // Two issuers may use the same name for different subjects.
-    let owner = RevokedName::new(&subject.or(id).unwrap_or_default());
-    let scoped = revocations::issuer(claims).map(|issuer| owner.with_issuer(&issuer));
-    let grant = Grant {
-        issued,
-        subject: Some(scoped.unwrap_or(owner)),
-        notice: Duration::from_secs(warning_period(claims, ends, now)),
-        name,
-        lasts: Duration::from_secs(ends.saturating_sub(now)),
-        leeway: Duration::from_secs(over.saturating_sub(ends.max(now))),
-        ..Grant::default()
-    };
-    if grant.is_credential() { Err(Refusal::ReservedIssuer) } else { Ok(grant) }
-}
-
-/// Returns how many seconds before expiry to start warning: a tenth of the token's lifetime, up to
-/// one week.
-fn warning_period(claims: &Claims, ends: u64, now: u64) -> u64 {
-    let issued = issue_time(claims).unwrap_or(now);
-    (ends.saturating_sub(issued) / 10).min(WEEK)
+    token.to_grant(occasion.now, occasion.again).map_err(|error| match error {
+        ClaimsError::Expired => Refusal::Expired(token.display_name()),
+        ClaimsError::NotYetValid => Refusal::NotYetValid,
+        ClaimsError::NotYetIssued => Refusal::NotYetIssued,
+        ClaimsError::ReservedIssuer => Refusal::ReservedIssuer,
+    })
 }
 
 /// Returns a token's expiry time and the time to start warning about it, without verifying the
@@ -379,7 +357,8 @@ fn warning_period(claims: &Claims, ends: u64, now: u64) -> u64 {
 pub fn token_expiry(token: &str, now: u64) -> Option<(u64, u64)> {
     let claims = token::claims(token)?;
     let ends = date(&claims, "exp")?;
-    Some((ends, ends.saturating_sub(warning_period(&claims, ends, now))))
+    let issued = issue_time(&claims).unwrap_or(now);
+    Some((ends, ends.saturating_sub(expiry_warning_period(issued, ends))))
 }
 
 /// Reads a `NumericDate` claim as Unix seconds, discarding any fraction.
@@ -388,10 +367,6 @@ pub fn date(claims: &Claims, name: &str) -> Option<u64> {
     let fraction = || Duration::try_from_secs_f64(value.as_f64()?).ok().map(|date| date.as_secs());
     value.as_u64().or_else(fraction)
 }
-
-/// Maximum number of characters of a token's subject in logs and status output.
-const NAME_MAX: usize = 256;
-const WEEK: u64 = 7 * 24 * 60 * 60;
 
 #[cfg(test)]
 mod tests;

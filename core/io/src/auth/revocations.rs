@@ -4,29 +4,28 @@ use super::keys::Claims;
 use super::policy::{Refusal, date};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
-use pico_core::auth::{Revoked, RevokedName};
 use pico_core::internal::revocations::Index;
+use pico_core::internal::server::TokenClaims;
 use serde_json::Value;
 
 /// Checks that neither the token nor its subject is revoked. `id` is the result of [`token_id`].
 /// Revoked endpoints are left to the workers.
 pub(super) fn check(index: &Index, claims: &Claims, id: &str, now: u64) -> Result<(), Refusal> {
-    let issuer = issuer(claims).unwrap_or_else(RevokedName::no_issuer);
-    let issued = issue_time(claims).unwrap_or(0);
-    let subject = identifier(claims, "sub")?;
-    let subjects = subject.iter().flat_map(|it| RevokedName::of_subject(it));
-    let names = [(Revoked::Token, RevokedName::new(id))].into_iter();
-    for (of, name) in names.chain(subjects.map(|name| (Revoked::Subject, name))) {
-        if [name.with_issuer(&issuer), name].iter().any(|it| index.revokes(of, it, issued, now)) {
-            return Err(Refusal::Revoked(of));
-        }
+    let mut token = read_identity(claims)?;
+    token.id = Some(id.to_owned());
+    match token.find_revocation(index, now) {
+        Some(kind) => Err(Refusal::Revoked(kind)),
+        None => Ok(()),
     }
-    Ok(())
 }
 
-/// Returns the token's issuer (`iss`), if it has one.
-pub(super) fn issuer(claims: &Claims) -> Option<RevokedName> {
-    claims.get("iss")?.as_str().filter(|issuer| !issuer.is_empty()).map(RevokedName::new)
+/// Reads the token's subject, issuer and issue time.
+pub(super) fn read_identity(claims: &Claims) -> Result<TokenClaims, Refusal> {
+    let mut token = TokenClaims::default();
+    token.subject = identifier(claims, "sub")?;
+    token.issuer = claims.get("iss").and_then(Value::as_str).map(str::to_owned);
+    token.issued = issue_time(claims);
+    Ok(token)
 }
 
 /// Returns the text of the claim `sub` or `jti`. Some issuers use integers. Other types are

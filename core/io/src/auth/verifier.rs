@@ -1,20 +1,22 @@
-//! The state machine that verifies tokens on behalf of the workers.
+//! Adds signatures, the keys of issuers and logging to core's token verifier.
 
 use super::policy::{Occasion, Policy, Refusal};
 use super::source::{KEY_WAIT_TIMEOUT, WaitSlot};
 use super::{AuthPort, Fetch};
 use crate::log;
 use crate::parse::invite;
-use pico_core::Instant;
-use pico_core::auth::{Grant, RevokedName, Token};
+use pico_core::auth::{RevokedName, Token};
 use pico_core::host::{Action, App, Event, Input, Io, Port, Raw};
-use pico_core::id::{ConnId, WorkerId};
+use pico_core::id::ConnId;
+use pico_core::internal::Principal;
 use pico_core::internal::history::Cause;
-use pico_core::internal::management::{CredentialCheck, CredentialError, Registry, is_credential};
+use pico_core::internal::management::is_credential;
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{Message, ToNode, ToVerifier, ToWorker};
-use pico_core::internal::{Principal, Role};
+use pico_core::internal::server::{
+    Message, ToNode, ToVerifier, TokenCheck, Verifier as CoreVerifier,
+};
 use pico_core::throttle::Throttle;
+use pico_core::{Instant, Machine as _};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,20 +25,14 @@ use std::time::Duration;
 /// connections.
 pub struct Verifier {
     io: Io<Self>,
+    /// Holds the revocations and the time, checks credentials, and responds to the workers.
+    inner: CoreVerifier,
     ports: Vec<Arc<AuthPort>>,
     /// Each port's token policy as last seen, kept to detect when a reload replaces it.
     known: Vec<Arc<Policy>>,
-    workers: u16,
     fetch: Fetch,
-    /// The wall-clock time, in Unix seconds.
-    wall: u64,
-    /// The difference between the wall clock and the monotonic clock, in seconds. If it changes,
-    /// the wall clock has jumped.
-    wall_offset: u64,
     /// Requests that are waiting for a key fetch, with their deadlines, in arrival order.
     waiting: VecDeque<(Instant, VerifyRequest)>,
-    /// The revocations currently in effect.
-    revocations: Index,
     /// The issuers that were last reported to the control plane.
     issuers: BTreeSet<RevokedName>,
     /// Rate limiters for logging refused tokens, one per port and category of refusal.
@@ -45,16 +41,11 @@ pub struct Verifier {
 
 /// A worker's request to verify a token.
 struct VerifyRequest {
-    worker: WorkerId,
-    port: Port,
-    token: Token,
+    check: TokenCheck,
     /// When the token was presented. Keys fetched after this time need not be fetched again.
     presented: Instant,
     /// The request's place among those that wait for the same keys, while it waits.
     slot: Option<WaitSlot>,
-    /// Whether the token is already in use.
-    again: bool,
-    registry: Option<Arc<Registry>>,
 }
 
 /// The verifier's timers.
@@ -76,24 +67,18 @@ impl Verifier {
         let mut io = Io::default();
         io.clock.advance(now);
         io.timers.set(Timer::Refresh, now);
-        io.timers.set(Timer::Clock, now + CLOCK_CHECK_INTERVAL);
-        let known = ports.iter().map(|port| port.policy.get()).collect();
-        let (waiting, log_throttles) = (VecDeque::new(), BTreeMap::new());
-        let revocations = Index::default();
-        let (wall, wall_offset) = (0, 0);
-        Self {
+        let mut verifier = Self {
             io,
+            inner: CoreVerifier::for_workers(now, workers),
+            known: ports.iter().map(|port| port.policy.get()).collect(),
             ports,
-            known,
-            workers,
             fetch,
-            wall,
-            wall_offset,
-            waiting,
-            revocations,
+            waiting: VecDeque::new(),
             issuers: BTreeSet::new(),
-            log_throttles,
-        }
+            log_throttles: BTreeMap::new(),
+        };
+        verifier.schedule_clock_check();
+        verifier
     }
 
     /// Creates a verifier that fetches no keys.
@@ -101,37 +86,29 @@ impl Verifier {
         Self::new(now, ports, workers, Arc::new(|_| ()))
     }
 
-    fn receive(&mut self, message: ToVerifier) {
-        match message {
-            ToVerifier::Verify { worker, port, token, again, registry } => {
-                let now = self.io.clock.now();
-                let request = VerifyRequest {
-                    worker,
-                    port,
-                    token,
-                    presented: now,
-                    again,
-                    registry,
-                    slot: None,
-                };
-                self.verify(now + KEY_WAIT_TIMEOUT, request);
-            }
-            ToVerifier::VerifyAgain => self.changed(),
-            ToVerifier::Revocations(all) => {
-                self.revocations = Arc::unwrap_or_clone(all).into();
-                self.notify_workers();
-            }
-            ToVerifier::UpdateRevocations(update) => {
-                update.changes.iter().for_each(|change| self.revocations.apply(change));
-                for worker in (0..self.workers).map(WorkerId) {
-                    self.write(worker, ToWorker::UpdateRevocations(Arc::clone(&update)));
-                }
-            }
-            ToVerifier::Stop => self.io.actions.push_back(Action::Done),
-            _ => {
-                debug_assert!(false, "the verifier does not handle {message:?}");
-            }
+    fn schedule_clock_check(&mut self) {
+        if let Some(deadline) = self.inner.deadline() {
+            self.io.timers.set(Timer::Clock, deadline);
         }
+    }
+
+    fn receive(&mut self, message: ToVerifier) {
+        let now = self.io.clock.now();
+        if let ToVerifier::Verify { worker, port, token, again, registry } = message {
+            let check = TokenCheck::new(worker, port, token, again, registry);
+            self.verify(
+                now + KEY_WAIT_TIMEOUT,
+                VerifyRequest { check, presented: now, slot: None },
+            );
+        } else if let ToVerifier::VerifyAgain = message {
+            self.changed();
+        } else {
+            self.forward(message);
+        }
+    }
+
+    fn forward(&mut self, message: ToVerifier) {
+        self.inner.handle(self.io.clock.now(), Input::Letter(Message::Verifier(message)));
     }
 
     /// Verifies a token and replies to the worker. If a key fetch could change the result, the
@@ -139,7 +116,7 @@ impl Verifier {
     fn verify(&mut self, until: Instant, mut request: VerifyRequest) {
         request.slot = None;
         let now = self.io.clock.now();
-        let mut found = self.evaluate(&request, request.again, &self.revocations);
+        let mut found = self.evaluate(&request.check);
         if let Err(Refusal::Keys(source)) = &found
             && source.is_newer_than(request.presented)
         {
@@ -148,7 +125,7 @@ impl Verifier {
         if let Err(Refusal::Keys(source) | Refusal::NoKeys(source)) = &found
             && until > now
             // A token in use need not wait, because it is verified again when the fetch finishes.
-            && !request.again
+            && !request.check.is_recheck()
         {
             if source.begin_fetch_on_miss(now) {
                 (self.fetch)(source);
@@ -159,64 +136,50 @@ impl Verifier {
                 return self.io.timers.set(Timer::Patience, self.waiting[0].0);
             }
         }
-        self.answer(request, found);
+        self.answer(request.check, found);
     }
 
-    fn evaluate(
-        &self,
-        request: &VerifyRequest,
-        again: bool,
-        revocations: &Index,
-    ) -> Result<Principal, Refusal> {
-        let (port, now, token) = (request.port, self.wall, token_for(request.port, &request.token));
+    fn evaluate(&mut self, check: &TokenCheck) -> Result<Principal, Refusal> {
+        let token = token_for(check.port(), check.token());
         if is_credential(token.as_bytes()) {
-            let registry = request.registry.as_deref();
-            let check = CredentialCheck { registry, revocations, port, now, again };
-            return check.verify(token.as_bytes()).map_err(Refusal::Credential);
+            let result = self.inner.check_credential(check, token.as_bytes());
+            return result.map_err(Refusal::Credential);
         }
-        let policy = |port| Some(self.ports.iter().find(|it| it.port == port)?.policy.get());
-        // A token reaches a proxy port that requires none only in place of a login.
-        let for_login = || Some(policy(Port::Upstream)?.for_clients().into());
-        let policy = policy(port).or_else(|| (port == Port::Proxy).then(for_login)?);
-        policy.ok_or(Refusal::Unknown)?.verify(&token, Occasion { now, again }, revocations)
+        let policy = self.policy(check.port()).ok_or(Refusal::Unknown)?;
+        let occasion = Occasion { now: self.inner.unix_time(), again: check.is_recheck() };
+        let result = policy.verify(&token, occasion, self.inner.revocations());
+        let cause = match result {
+            Err(Refusal::Expired(_)) => Cause::TokenExpired,
+            Err(Refusal::Revoked(_)) => Cause::TokenRevoked,
+            Ok(_) | Err(_) => return result,
+        };
+        // A token can be refused for these causes before its signature is checked.
+        let lenient = Occasion { again: true, ..occasion };
+        if check.port() == Port::Upstream
+            && let Ok(holder) = policy.verify(&token, lenient, &Index::default())
+        {
+            self.inner.report_former_holder(check, cause, holder);
+        }
+        result
     }
 
-    fn answer(&mut self, request: VerifyRequest, found: Result<Principal, Refusal>) {
-        let VerifyRequest { worker, port, .. } = request;
+    fn policy(&self, port: Port) -> Option<Arc<Policy>> {
+        match self.ports.iter().find(|configured| configured.port == port) {
+            Some(configured) => Some(configured.policy.get()),
+            // A token reaches a proxy port that requires none only in place of a login.
+            None if port == Port::Proxy => Some(self.policy(Port::Upstream)?.for_clients().into()),
+            None => None,
+        }
+    }
+
+    fn answer(&mut self, check: TokenCheck, found: Result<Principal, Refusal>) {
         if let Err(why) = &found {
-            let throttle = self.log_throttles.entry((port, why.category())).or_default();
+            let throttle = self.log_throttles.entry((check.port(), why.category())).or_default();
             if let Some(suppressed) = throttle.tell(self.io.clock.now(), LOG_INTERVAL) {
-                log::token_refused(port, why, suppressed);
+                log::token_refused(check.port(), why, suppressed);
             }
         }
-        if port == Port::Upstream
-            && let Err(why) = &found
-            && let Some((cause, grant)) = self.lapsed(&request, why)
-        {
-            self.write(worker, ToWorker::Lapsed(request.token.clone(), cause, Arc::new(grant)));
-        }
-        let found = found.map(Arc::new).map_err(|why| why.error());
-        self.write(worker, ToWorker::Verified { port, token: request.token, found });
-    }
-
-    /// Returns what an agent's token would allow if it had not expired or been revoked. A token can
-    /// be refused for these causes before its signature is checked.
-    fn lapsed(&self, request: &VerifyRequest, why: &Refusal) -> Option<(Cause, Principal)> {
-        use CredentialError::{Deleted, Expired, Revoked};
-        if matches!(why, Refusal::Credential(Deleted)) {
-            // Without the hash, nothing proves that the token is genuine.
-            let nobody = Principal::new(Role::User, Grant::default());
-            return Some((Cause::CredentialDeleted, nobody));
-        }
-        let expired = matches!(why, Refusal::Expired(_) | Refusal::Credential(Expired));
-        let revoked = matches!(why, Refusal::Revoked(_) | Refusal::Credential(Revoked));
-        let cause =
-            expired.then_some(Cause::TokenExpired).or(revoked.then_some(Cause::TokenRevoked))?;
-        Some((cause, self.evaluate(request, true, &Index::default()).ok()?))
-    }
-
-    fn write(&mut self, to: WorkerId, message: ToWorker) {
-        self.io.actions.push_back(message.send(to));
+        self.inner.respond(check, found.map_err(|why| why.error()));
     }
 
     /// Retries the waiting requests after a key fetch or a rule change.
@@ -225,14 +188,7 @@ impl Verifier {
             self.verify(until, request);
         }
         if self.has_changed() {
-            self.notify_workers();
-        }
-    }
-
-    /// Notifies all workers that they must verify their cached tokens again.
-    fn notify_workers(&mut self) {
-        for worker in (0..self.workers).map(WorkerId) {
-            self.write(worker, ToWorker::VerifyAgain);
+            self.forward(ToVerifier::VerifyAgain);
         }
     }
 
@@ -270,9 +226,9 @@ impl Verifier {
 }
 
 /// Returns the token for `port` if an invite was presented, and otherwise what was presented.
-fn token_for(port: Port, presented: &Token) -> Token {
+fn token_for(port: Port, presented: &[u8]) -> Token {
     let from_invite = || {
-        let fields = invite::Fields::find(str::from_utf8(presented.as_bytes()).ok()?).ok()??;
+        let fields = invite::Fields::find(str::from_utf8(presented).ok()?).ok()??;
         // The proxy port forwards `Authorization`, which would give a service the admin token.
         if port == Port::Proxy && fields.text(invite::ADMIN_TOKEN).is_some() {
             return None;
@@ -281,7 +237,7 @@ fn token_for(port: Port, presented: &Token) -> Token {
         let credential = || fields.text(invite::TOKEN).filter(|it| is_credential(it.as_bytes()));
         Some(Token::new(fields.text(tag).or_else(credential)?.as_bytes()))
     };
-    from_invite().unwrap_or_else(|| presented.clone())
+    from_invite().unwrap_or_else(|| Token::new(presented))
 }
 
 impl App for Verifier {
@@ -299,23 +255,16 @@ impl App for Verifier {
     }
 
     fn react(&mut self, input: Input<Message>) {
-        if let Input::Wall(wall) = input {
-            let (now, wall) = (self.io.clock.now().since(Instant::ZERO).as_secs(), wall.as_unix());
-            // If the wall clock jumped, earlier results used the wrong time and must be verified
-            // again.
-            let wall_offset = wall.saturating_sub(now);
-            let jumps =
-                self.wall > 0 && wall_offset.abs_diff(self.wall_offset) > CLOCK_JUMP_THRESHOLD;
-            if self.wall == 0 || jumps {
-                self.wall_offset = wall_offset;
-            }
-            self.wall = wall;
-            if jumps {
-                self.notify_workers();
-            }
-        } else if let Input::Letter(message) = input {
-            let Message::Verifier(message) = message else { return message.misaddressed() };
+        if let Input::Letter(Message::Verifier(message)) = input {
             self.receive(message);
+        } else {
+            self.inner.handle(self.io.clock.now(), input);
+        }
+    }
+
+    fn settle(&mut self) {
+        while let Some(action) = self.inner.poll() {
+            self.io.actions.push_back(action);
         }
     }
 
@@ -324,10 +273,9 @@ impl App for Verifier {
     fn fire(&mut self, timer: Timer) {
         match timer {
             Timer::Refresh => self.refresh(),
-            // Only restart the timer. The driver passes in the wall-clock time whenever a timer
-            // fires, and the check for a clock jump happens then.
             Timer::Clock => {
-                self.io.timers.set(Timer::Clock, self.io.clock.now() + CLOCK_CHECK_INTERVAL);
+                self.inner.tick(self.io.clock.now());
+                self.schedule_clock_check();
             }
             Timer::Patience => {
                 let now = self.io.clock.now();
@@ -344,10 +292,6 @@ impl App for Verifier {
     }
 }
 
-/// How often to check for a wall-clock jump.
-const CLOCK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
-/// Wall-clock drift, in seconds, above which the clock is considered to have jumped.
-const CLOCK_JUMP_THRESHOLD: u64 = 60;
 /// How often remote keys are refreshed. HTTP cache headers are ignored.
 const REFRESH_INTERVAL: Duration = Duration::from_mins(5);
 /// Minimum interval between log lines for tokens refused on the same port for the same reason.

@@ -49,6 +49,7 @@ pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Pos
             (ToDriver::Preface(snapshot), _) => to.passthrough.set_rules(&snapshot.rules),
             (
                 message @ (ToDriver::Store(_)
+                | ToDriver::CheckToken(_)
                 | ToDriver::Acme(_)
                 | ToDriver::Webhook(_)
                 | ToDriver::RedeemCode(_)),

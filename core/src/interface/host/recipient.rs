@@ -22,10 +22,12 @@ pub enum Recipient {
     Resolver,
     /// The client of the login provider.
     Login,
+    /// The code that decides whether a token is genuine.
+    Tokens,
 }
 
 impl Recipient {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 9] = [
         Self::Storage,
         Self::Acme,
         Self::Passwords,
@@ -34,6 +36,7 @@ impl Recipient {
         Self::Inspector,
         Self::Resolver,
         Self::Login,
+        Self::Tokens,
     ];
 
     /// Returns the recipient's own address. [`Address`] is released and cannot gain variants, so
@@ -48,6 +51,7 @@ impl Recipient {
             Self::Inspector => 5,
             Self::Resolver => 6,
             Self::Login => 7,
+            Self::Tokens => 8,
         };
         Address::Worker(WorkerId(u16::MAX - index))
     }

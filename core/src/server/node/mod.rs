@@ -239,6 +239,10 @@ impl Node {
         self.quotas.reserved(quota)
     }
 
+    pub(super) const fn worker_count(&self) -> u16 {
+        self.workers
+    }
+
     fn receive(&mut self, now: Instant, message: ToNode) {
         match message {
             ToNode::Changed(change) => self.on_upstream(&change, Self::change),
