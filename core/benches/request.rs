@@ -11,7 +11,7 @@ use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::http1::client;
 use pico_core::id::{ConnId, ConnIds, Side, StreamId, WorkerId};
-use pico_core::internal::server::{Message, Node, NodeConfig, Worker};
+use pico_core::node::{ControlPlane, Message, NodeConfig, Worker};
 use pico_core::rpc::{self, Word};
 use pico_core::{Instant, Limits, Machine as _, Seed, tunnel, ws};
 use std::collections::VecDeque;
@@ -33,7 +33,7 @@ const UPLOAD: &[u8] = b"POST /small HTTP/1.1\r\nHost: bench.example.com\r\nUser-
 
 /// A single-worker node with one client and one agent.
 struct Stage {
-    node: Node,
+    node: ControlPlane,
     worker: Worker,
     agent: tunnel::Machine<u64>,
     client: ConnId,
@@ -46,7 +46,7 @@ impl Stage {
         let mut config = NodeConfig::minimal();
         config.log_requests = false;
         let seed = Seed::from_u64(1);
-        let node = Node::new(NOW, &config, &seed);
+        let node = ControlPlane::new(NOW, &config, &seed);
         let worker = Worker::new(NOW, WorkerId(0), &config, &seed);
         let mut ids = ConnIds::new(Side::Accepted);
         let (up, client) = (ids.issue(), ids.issue());

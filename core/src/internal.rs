@@ -21,20 +21,13 @@ pub mod admin {
     pub use crate::server::status::query::StatusQuery;
 }
 
-/// The state machine of an agent, with all features, and its options and messages.
+/// The parts of an agent that only Pico's own driver supports.
 pub mod agent {
-    pub use crate::access::endpoints::prefix::PathPrefix;
     pub use crate::access::private_link::PrivateLink;
     pub use crate::agent::admin::{AdminOptions, AdminPort, Client, accept_http};
     pub use crate::agent::header_rules::{HeaderRule, HeaderRules};
-    pub use crate::agent::health::options::{HealthCheck, HealthProbe};
     pub use crate::agent::in_process::InProcess;
-    pub use crate::agent::machine::Agent;
-    pub use crate::agent::message::{ListenerId, Message, Token};
-    pub use crate::agent::options::{
-        BackendOptions, ForwardedHost, ListenerOptions, Options, ProxyProtocol, RouteOptions,
-        TcpOptions,
-    };
+    pub use crate::agent::options::{ForwardedHost, ProxyProtocol};
     pub use crate::agent::settings::{UNIX_SCHEME, socket_fault, socket_of};
     pub use crate::agent::status::{Outcomes, Status};
     pub use crate::protocols::protection::{AccessReport, LOGIN_UNSUPPORTED};
@@ -70,11 +63,6 @@ pub mod capture {
 /// The server name in a TLS handshake.
 pub mod client_hello {
     pub use crate::protocols::client_hello::{HELLO_MAX, Parsed, parse};
-}
-
-/// The DNS queries for custom domains.
-pub mod domains {
-    pub use crate::server::domains::{Answer, Lookup};
 }
 
 /// The digests by which nodes compare their configuration.
@@ -139,15 +127,13 @@ pub mod rules {
     pub use crate::access::endpoints::keys::{AccessMode, Invalid, KEYS, Key, RuleKeys};
     pub use crate::access::endpoints::networks::NetworkSet;
     pub use crate::access::endpoints::pasted::{clean, clean_user};
-    pub use crate::access::endpoints::rule::{Authentication, Rule};
-    pub use crate::access::endpoints::rules::Rules;
     pub use crate::access::endpoints::values::{literal_path, network, switch};
 }
 
 /// Hashed passwords, and the messages through which a driver verifies them.
 pub mod passwords {
     pub use crate::access::endpoints::hashes::{InvalidUser, PasswordHash, Scheme};
-    pub use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
+    pub use crate::access::endpoints::passwords::PasswordResult;
     pub use crate::access::endpoints::users::{Lookup, add_user, is_same_list, look_up};
 }
 
@@ -165,24 +151,16 @@ pub mod proxy_protocol {
     };
 }
 
-/// The state machines of a node, with all features, and their messages.
+/// The contents of a node's opaque messages.
 pub mod server {
-    pub use crate::access::auth::claims::TokenClaims;
     pub use crate::access::quotas::rates::RateReceipt;
     pub use crate::proxy::error_page::{ErrorPage, InvalidTemplate, escape_html};
     pub use crate::proxy::traffic::Counts as TrafficCounts;
     pub use crate::routing::key::{Protocol, RouteKey};
     pub use crate::routing::routes::RouteChange;
-    pub use crate::server::config::{NodeConfig, PortRange};
     pub use crate::server::directory_entry::DirectoryEntry;
-    pub use crate::server::message::{
-        Enforced, Message, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker,
-    };
-    pub use crate::server::node::Node;
+    pub use crate::server::message::{Enforced, PendingCall, ToNode, ToVerifier, ToWorker};
     pub use crate::server::snapshot::Snapshot;
-    pub use crate::server::stored_state::StoredState;
-    pub use crate::server::verifier::{TokenCheck, Verifier};
-    pub use crate::server::worker::Worker;
 }
 
 /// The results of the status queries to a single node.
@@ -231,7 +209,7 @@ pub mod revocations {
 /// Replicated records.
 pub mod records {
     pub use crate::cluster::records::{
-        Action, Batch, Input, KEY_MAX, Kind, Machine, NEVER, Options, PULLS_MAX, Page, Push,
-        Record, Request, Summary, TurnRequest, VALUE_MAX, WriteError,
+        Action, Input, KEY_MAX, Kind, Machine, NEVER, Options, PULLS_MAX, Page, Push, Record,
+        Request, Summary, TurnRequest, VALUE_MAX, WriteError,
     };
 }

@@ -19,27 +19,34 @@
 //!
 //! # Getting started
 //!
-//! This example creates an [`Agent`](agent::Agent) that serves the endpoint `shop`, and takes it
-//! through its first steps without any real I/O:
+//! | To do this | Read |
+//! | --- | --- |
+//! | Run a node, alone or in a cluster | [`node`], which ends with a complete program |
+//! | Run an agent | [`agent`] |
+//! | Connect either to sockets | [`host`] |
+//! | Multiplex calls over one connection | [`rpc`] |
+//! | Track members and detect their failures | [`gossip`] |
+//! | Balance requests across upstreams | [`routing`] |
+//!
+//! This example creates an agent that serves the endpoint `shop`, and takes it through its first
+//! steps without any real I/O:
 //!
 //! ```
-//! use pico_core::agent::{Agent, HostHeader, Listener, Server, Service, Settings};
+//! use pico_core::agent::{AgentMachine, ListenerOptions, Options, Server, Service};
 //! use pico_core::host::{Action, Host as _, Input};
 //! use pico_core::rpc::Identity;
 //! use pico_core::{Instant, Limits, Machine as _, Seed};
 //! use std::sync::Arc;
 //!
 //! let server = Server { host: "192.0.2.1".into(), port: 8002, prefix: String::new() };
-//! let listener = Listener {
-//!     endpoint: "shop".parse().unwrap(),
-//!     service: Service { host: "127.0.0.1".into(), port: 3000 },
-//!     host_header: HostHeader::Keep,
-//! };
-//! let settings = Settings::new(server, Identity::default(), vec![listener]);
+//! let service = Service { host: "127.0.0.1".into(), port: 3000 };
+//! let listener = ListenerOptions::new("shop".parse().unwrap(), service);
+//! let options = Options::new(server, Identity::default(), vec![listener]);
 //!
 //! // Time and randomness are arguments. In production, take the seed from the operating system.
-//! let (now, seed) = (Instant::ZERO, Seed::from_u64(1));
-//! let mut agent = Agent::new(now, settings, seed, Arc::new(Limits::default())).unwrap();
+//! let now = Instant::ZERO;
+//! let seed = Seed::from_u64(1);
+//! let mut agent = AgentMachine::new(now, options, seed, Arc::new(Limits::default())).unwrap();
 //!
 //! // The agent requests a connection instead of opening one.
 //! let Some(Action::Dial { conn, to, .. }) = agent.poll() else { panic!("expected a dial") };
@@ -246,15 +253,16 @@
 //!
 //! The top-level state machines are:
 //!
-//! - [`server::Worker`], the data plane of a node. A node has several workers, each of which owns
-//!   its connections and proxies their requests.
-//! - [`server::Node`], the control plane of a node. It tracks which tunnels and nodes serve each
-//!   endpoint, and distributes the routing table to the workers.
-//! - [`agent::Agent`], which keeps tunnels open and forwards their requests to local services.
+//! - [`node::Worker`], the data plane of a node. A node has several workers, each of which owns its
+//!   connections and proxies their requests.
+//! - [`node::ControlPlane`], which tracks the tunnels and nodes that serve each endpoint, and
+//!   distributes the routing table and the rules to the workers.
+//! - [`node::Verifier`], which decides on tokens.
+//! - [`agent::AgentMachine`], which keeps tunnels open and forwards their requests to local
+//!   services.
 //!
-//! Each is a [`host::Host`], a machine that owns connections, so one driver can run all three. They
-//! communicate through messages ([`server::Letter`] and [`agent::Letter`]), which the driver
-//! delivers.
+//! Each is a [`host::Host`], so one driver can run them all. They communicate through messages
+//! ([`node::Message`] and [`agent::Message`]), which the driver delivers.
 //!
 //! The protocols are smaller state machines. A parent owns its children, passes them inputs and
 //! polls them within its own step. There are no callbacks, and there is no task per connection.
@@ -266,7 +274,8 @@
 //! | [`rpc`] | Multiplexed, flow-controlled calls over WebSocket messages |
 //! | [`tunnel`] | The WebSocket and RPC layers combined, and the handshake that opens them |
 //! | [`head`] | HTTP request and response heads |
-//! | [`routing`] | Endpoint IDs, custom domains and public URLs |
+//! | [`gossip`] | Membership, failure detection and the directory of endpoints |
+//! | [`routing`] | Endpoint IDs, custom domains, the routing table and load balancing |
 //! | [`endpoints`] | Per-endpoint access rules and HTTP Basic authentication |
 //! | [`quotas`] | Rate limits and quotas |
 //! | [`note`], [`event`] | Events for logs and the terminal |
@@ -275,8 +284,7 @@
 //! The source groups these modules into layers, such as `basics` and `protocols`, which are not
 //! part of their public paths.
 //!
-//! These pages show what an embedding program needs. Gossip, token handling, the routing table and
-//! the status reports are hidden, and documented in the source.
+//! [`server`] and [`agent::Agent`] are wrappers for programs that were written for release 0.1.1.
 //! The wire protocols are specified in the repository's `spec/` directory.
 //!
 //! # The path of a request
@@ -320,6 +328,8 @@ mod cluster;
 pub mod agent;
 
 pub mod server;
+
+pub mod node;
 
 mod compat;
 

@@ -5,10 +5,10 @@
 use core::time::Duration;
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::auth::EndpointPattern;
+use pico_core::endpoints::{Authentication, Rule};
 use pico_core::internal::login::{
     AllowList, Failure, Identity, Keys, Provider, Redemption, Settings,
 };
-use pico_core::internal::rules::{Authentication, Rule};
 use pico_core::routing::PublicUrl;
 
 /// The endpoints with login, each with its list and with the [`USERS`] that the list admits.

@@ -4,9 +4,8 @@ use crate::case::{Case, Member, Role, TcpWay};
 use crate::draw::Draw as _;
 use core::net::IpAddr;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{self, EndpointRule, PathPattern, Users};
-use pico_core::internal::passwords::{PasswordCheck, add_user};
-use pico_core::internal::rules::{self, Rules};
+use pico_core::endpoints::{self, EndpointRule, PasswordCheck, PathPattern, Rules, Users};
+use pico_core::internal::passwords::add_user;
 use pico_core::routing::Hosts;
 use pico_core::{Instant, Seed};
 
@@ -198,7 +197,9 @@ pub fn compile(case: &Case, version: u64) -> Rules {
             let id = name.parse().expect("the generated name is valid");
             hosts.add(&host_name(&name, true), &id).expect("each endpoint has its own domain");
         }
-        rules.push(rules::Rule { passthrough: rule.passthrough, ..rule.compile(&name).into() });
+        let mut compiled = pico_core::endpoints::Rule::from(rule.compile(&name));
+        compiled.passthrough = rule.passthrough;
+        rules.push(compiled);
     }
     rules.extend(crate::login::rules().filter(|_| case.shape.has_login()));
     Rules::new(rules, hosts)

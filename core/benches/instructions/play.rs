@@ -10,15 +10,14 @@ use bytes::BytesMut;
 use core::time::Duration;
 use http::Method;
 use pico_core::agent;
+use pico_core::agent::{AgentMachine, ListenerOptions, Options};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
 use pico_core::host::{Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::Principal;
-use pico_core::internal::agent::{Agent, ListenerOptions, Options};
-use pico_core::internal::server::{
-    Message, NodeConfig, RateReceipt, ToNode, ToVerifier, ToWorker, Worker,
-};
+use pico_core::internal::server::{RateReceipt, ToNode, ToVerifier, ToWorker};
+use pico_core::node::{Message, NodeConfig, Worker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Place, Routes, Upstream};
 use pico_core::rpc::Identity;
@@ -132,7 +131,7 @@ impl Scenario {
 pub(crate) struct Setup {
     now: Instant,
     nodes: Vec<Driver<Worker>>,
-    agent: Driver<Agent>,
+    agent: Driver<AgentMachine>,
     /// The ID generator of each node for accepted connections.
     accepted: Vec<ConnIds>,
     /// Maps each end of a connection to the opposite end.
@@ -347,7 +346,7 @@ fn peers(last: usize, scale: &Scale) -> Peers {
     [last].into_iter().chain(9..9 + scale.nodes).map(|at| (boot(at), peer(at))).collect()
 }
 
-fn agent(now: Instant, others: usize) -> Agent {
+fn agent(now: Instant, others: usize) -> AgentMachine {
     let listener = |name: String| {
         ListenerOptions::new(
             name.parse().expect("valid endpoint name"),
@@ -359,7 +358,8 @@ fn agent(now: Instant, others: usize) -> Agent {
     let server = agent::Server { host: NODE.ip().to_string(), port: 8002, prefix: String::new() };
     let mut settings = Options::new(server, Identity::default(), listeners);
     settings.log_requests = true;
-    Agent::new(now, settings, Seed::from_u64(2), Arc::default()).expect("valid agent settings")
+    AgentMachine::new(now, settings, Seed::from_u64(2), Arc::default())
+        .expect("valid agent settings")
 }
 
 fn boot(at: usize) -> Boot {

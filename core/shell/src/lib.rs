@@ -40,6 +40,8 @@ pub mod clock {
 /// The configuration of a node or an agent.
 pub mod config {
     #[doc(inline)]
+    pub use pico_io::admin::enable_admin_pages;
+    #[doc(inline)]
     pub use pico_io::config::{Agent, Format, Level, Levels, Logs, Part, Refusal, Server};
 }
 

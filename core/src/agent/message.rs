@@ -11,7 +11,10 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::protocols::head::valid_target;
 
-/// A control message for an agent.
+/// A message from the driver to an agent, or from an agent to its driver.
+///
+/// Pass a message to the agent as [`Input::Letter`](crate::host::Input::Letter). Of the messages
+/// that the agent sends, the driver needs to handle only [`CheckPassword`](Self::CheckPassword).
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum Message {
@@ -23,52 +26,69 @@ pub enum Message {
     /// unaffected.
     Pause(bool),
     /// Sent by the driver after sleep or a route change: test the tunnels, and skip any backoff.
+    #[doc(hidden)]
     NetworkChanged,
     /// Replace the agent's token. Registrations whose previous token was rejected retry
     /// immediately.
     Token(Token),
     /// Replace a list of HTTP Basic authentication users (the first field) with a new list (the
     /// second), in every listener's rule that uses it.
+    #[doc(hidden)]
     Users(Users, Users),
-    /// Add a listener, which starts connecting immediately. The message is ignored during a
-    /// graceful shutdown, or if the ID is in use. Create it with [`Message::add_listener`].
+    /// See [`Message::add_listener`].
     #[non_exhaustive]
+    #[doc(hidden)]
     AddListener(ListenerId, Box<ListenerOptions>),
-    /// Replace the listener with this ID, or add it if there is none. If possible, the listener is
-    /// updated in place. Otherwise the old listener keeps serving until the new one is online, and
-    /// is then removed gracefully. Create the message with [`Message::replace_listener`].
+    /// See [`Message::replace_listener`].
     #[non_exhaustive]
+    #[doc(hidden)]
     ReplaceListener(ListenerId, Box<ListenerOptions>),
     /// Remove a listener gracefully: its calls in flight can finish within the grace period. The ID
     /// can be reused immediately. The message is ignored if no listener has this ID.
     RemoveListener(ListenerId),
-    /// Sent by the agent to its driver: compare a password with its hash.
+    /// Sent by the agent to its driver, if a listener's rule has hashed passwords. Respond with
+    /// [`Message::password_checked`].
     CheckPassword(Box<PasswordCheck>),
     /// The response to a [`Message::CheckPassword`] of any agent in the process.
+    #[doc(hidden)]
     PasswordChecked(PasswordResult),
     /// Sent by the admin port: respond with [`Message::Status`].
+    #[doc(hidden)]
     StatusRequest,
     /// Sent by an agent to the admin port at [`Address::Node`](crate::host::Address::Node), on
     /// request and when the agent finishes.
+    #[doc(hidden)]
     Status(WorkerId, Box<Status>),
     /// Sent by an agent to the inspector, which must respond with [`Message::CaptureAck`].
+    #[doc(hidden)]
     Captured(WorkerId, Box<Batch>),
     /// Sent by the inspector: the agent may send its next batch.
+    #[doc(hidden)]
     CaptureAck,
     /// Sent by the inspector: send a request to a listener's service, and capture the call.
+    #[doc(hidden)]
     Replay(Box<Replay>),
     /// Sent by an agent to the inspector if it has not started the replay with this ID.
+    #[doc(hidden)]
     ReplayRefused(u64),
 }
 
 impl Message {
-    /// Creates a [`Message::AddListener`], or returns an error if the options are invalid.
+    /// Reports the result of a [`Message::CheckPassword`].
+    pub const fn password_checked(check: &PasswordCheck, matches: bool) -> Self {
+        Self::PasswordChecked(check.result(matches))
+    }
+
+    /// Adds a listener, which starts connecting immediately. The agent ignores the message during a
+    /// graceful shutdown, or if the ID is in use. Returns an error if the options are invalid.
     pub fn add_listener(id: ListenerId, options: ListenerOptions) -> Result<Self, SettingsError> {
         options.check()?;
         Ok(Self::AddListener(id, Box::new(options)))
     }
 
-    /// Creates a [`Message::ReplaceListener`], or returns an error if the options are invalid.
+    /// Replaces the listener with this ID, or adds it if there is none. If possible, the listener is
+    /// updated in place. Otherwise the old listener keeps serving until the new one is online, and
+    /// is then removed gracefully. Returns an error if the options are invalid.
     pub fn replace_listener(
         id: ListenerId,
         options: ListenerOptions,

@@ -1,7 +1,7 @@
 //! The agent, which registers endpoints with a server and forwards their requests to local
 //! services.
 //!
-//! [`Agent`] is a single state machine with two kinds of connections:
+//! [`AgentMachine`] is a single state machine with two kinds of connections:
 //!
 //! - *Uplinks* connect to the server. Each starts as an HTTP/1 WebSocket handshake and then becomes
 //!   a tunnel.
@@ -11,6 +11,17 @@
 //! Handling an input only feeds it to the connection's state machine. The resulting actions are
 //! collected when the agent is polled, or once a full batch of connections has received input, so
 //! that several calls share frames and writes.
+//!
+//! # Running an agent
+//!
+//! Describe each endpoint with [`ListenerOptions`], and the server with [`Options`]. The server's
+//! port is the [upstream port](crate::host::Port::Upstream) of any node. Then run the
+//! [`AgentMachine`] like any other [host](crate::host). It dials and resolves names, but never
+//! listens. [`Note::Online`](crate::note::Note::Online) reports that an endpoint is registered, and
+//! a [`Message`] changes or stops the running agent.
+//!
+//! The [crate's front page](crate) shows the first steps, and [`node`](crate::node) has a complete
+//! program.
 
 pub(crate) mod admin;
 mod backends;
@@ -38,7 +49,12 @@ pub(crate) mod status;
 mod tunnels;
 mod uplinks;
 
+pub use crate::access::endpoints::prefix::PathPrefix;
 pub use crate::compat::agent::{Agent, Letter, Listener, Settings, Token};
+pub use health::options::{HealthCheck, HealthProbe};
+pub use machine::Agent as AgentMachine;
+pub use message::{ListenerId, Message, Token as BearerToken};
+pub use options::{BackendOptions, ListenerOptions, Options, RouteOptions, TcpOptions};
 pub(crate) use settings::authority;
 pub use settings::{
     HostHeader, Protocol, Proxy, Server, Service, SettingsError, TUNNELS_MAX, service_name,

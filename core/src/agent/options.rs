@@ -67,18 +67,22 @@ pub struct Options {
     pub report_access: bool,
     /// Whether an endpoint's agents without a password get no requests while one with a password
     /// serves it. It is enough that one of the two agents sets this.
+    #[doc(hidden)]
     pub password_wins: bool,
     /// Whether to report services that seem to fail because of a listener's settings.
     pub diagnose_services: bool,
     /// Whether to report a 401 or 403 that is not from a node as a proxy error. The released API
     /// reports every status as `Why::Status`.
+    #[doc(hidden)]
     pub report_gateways: bool,
     /// Whether logged paths include the query string, which can contain secrets.
     pub log_queries: bool,
     /// The ID under which the agent reports its status to the process's admin port, if there is
     /// one.
+    #[doc(hidden)]
     pub worker: Option<WorkerId>,
     /// How to capture calls for the process's inspector, if there is one.
+    #[doc(hidden)]
     pub capture: Option<CaptureOptions>,
 }
 
@@ -143,6 +147,7 @@ pub struct ListenerOptions {
     pub service: Service,
     /// A service in the agent's own process. If set, `service` only supplies a missing `Host`
     /// header, and `health_check` has no effect.
+    #[doc(hidden)]
     pub in_process: Option<InProcess>,
     /// The `Host` header that the service receives.
     pub host_header: HostHeader,
@@ -159,10 +164,12 @@ pub struct ListenerOptions {
     /// How to check the health of the service, if at all.
     pub health_check: Option<HealthCheck>,
     /// The origin that the service receives in `X-Forwarded-Host` and `X-Forwarded-Proto`.
+    #[doc(hidden)]
     pub forwarded_host: ForwardedHost,
     /// How long after its arrival a call keeps trying to connect to the service.
     pub retry_for: Duration,
     /// The headers to set or remove. Routes have their own rules.
+    #[doc(hidden)]
     pub headers: HeaderRules,
     /// The paths that other services handle. Each prefix occurs once. A TCP listener has no routes.
     pub routes: Vec<RouteOptions>,
@@ -187,6 +194,7 @@ pub struct BackendOptions {
     /// The service's address.
     pub service: Service,
     /// A service in the agent's own process.
+    #[doc(hidden)]
     pub in_process: Option<InProcess>,
     /// The `Host` header that the service receives.
     pub host_header: HostHeader,
@@ -195,10 +203,12 @@ pub struct BackendOptions {
     /// The HTTP version.
     pub protocol: Option<Protocol>,
     /// The origin in `X-Forwarded-Host` and `X-Forwarded-Proto`.
+    #[doc(hidden)]
     pub forwarded_host: ForwardedHost,
     /// How long a call keeps trying to connect.
     pub retry_for: Duration,
     /// The headers to set or remove.
+    #[doc(hidden)]
     pub headers: HeaderRules,
 }
 
@@ -288,6 +298,7 @@ impl RouteOptions {
 
 impl BackendOptions {
     /// Returns the name of an HTTP service in events.
+    #[doc(hidden)]
     pub fn name(&self) -> String {
         match &self.in_process {
             Some(service) => service.name.clone(),
@@ -296,6 +307,7 @@ impl BackendOptions {
     }
 
     /// Rejects options that cannot work for a service of `endpoint`.
+    #[doc(hidden)]
     pub fn check(&self, endpoint: &EndpointId) -> Result<(), SettingsError> {
         if socket_of(&self.service.host).is_none() {
             check_address(&self.service.host, self.service.port)?;
@@ -314,6 +326,7 @@ impl BackendOptions {
 #[non_exhaustive]
 pub struct TcpOptions {
     /// The header that passes the client's address to the service, if any.
+    #[doc(hidden)]
     pub proxy_protocol: Option<ProxyProtocol>,
     /// Whether only clients with a token of the agent's own user may connect.
     pub private: bool,

@@ -13,7 +13,8 @@ use crate::interface::host::Wire;
 use crate::protocols::rpc::Identity;
 use crate::routing::EndpointId;
 
-/// The state machine of an agent, or of one worker's share of an agent's listeners.
+/// An agent with the features of 0.1.1. Use [`AgentMachine`](crate::agent::AgentMachine) in new
+/// code.
 ///
 /// The agent starts resolving and connecting on the first [`poll`](crate::Machine::poll). It
 /// finishes, with [`Action::Done`](crate::host::Action::Done) as its last action, after a graceful shutdown
@@ -57,7 +58,7 @@ impl Agent {
     }
 }
 
-/// The configuration of one agent, which [`Agent::new`] validates.
+/// The settings that an [`Agent`] had in 0.1.1. Use [`Options`] in new code.
 ///
 /// A process can split its listeners across several agents, one per worker, with otherwise
 /// identical settings.
@@ -153,7 +154,7 @@ impl From<Settings> for Options {
     }
 }
 
-/// An endpoint and the local service that handles its requests.
+/// An endpoint and its service, in the [`Settings`] of 0.1.1. Use [`ListenerOptions`] in new code.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Listener {
     /// The endpoint ID that clients use to reach the service.
@@ -164,8 +165,7 @@ pub struct Listener {
     pub host_header: HostHeader,
 }
 
-/// A control message for an [`Agent`].
-#[doc(alias = "Message", alias = "Command")]
+/// A control message for the [`Agent`] of 0.1.1. Use [`Message`] in new code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Letter {
     /// Shut down gracefully. The agent asks the server to send no new calls, lets calls in flight
@@ -195,8 +195,7 @@ impl From<Letter> for Message {
     }
 }
 
-/// A bearer token with which an agent authenticates. Its `Debug` output omits the value, which is a
-/// secret.
+/// The token in a [`Letter`]. Use [`BearerToken`](crate::agent::BearerToken) in new code.
 ///
 /// The string is `'static` because a process uses few tokens and keeps each until it exits.
 #[derive(Clone, Copy, PartialEq, Eq)]

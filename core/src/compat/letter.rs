@@ -15,6 +15,8 @@ use crate::server::message::{self, CallId, Message, ToNode, ToVerifier, ToWorker
 use crate::server::snapshot::Snapshot;
 use crate::server::status::{Inquiry, Part};
 
+/// The messages of 0.1.1. Use [`node::Message`](crate::node::Message) in new code.
+///
 /// A message between the state machines of one node.
 ///
 /// The driver delivers messages between the workers, the control plane and the token verifier. A

@@ -9,6 +9,8 @@ use ipnet::IpNet;
 
 /// The access rules and custom domains of all endpoints. By default there are none, and the proxy
 /// port's settings apply to every endpoint.
+///
+/// The successor of this type is [`Rules`].
 #[derive(Clone, Default, Debug)]
 pub struct EndpointRules {
     rules: Arc<Rules>,
@@ -19,6 +21,8 @@ pub struct EndpointRules {
 
 /// An access rule, which restricts the clients, methods and paths of matching endpoints. An empty
 /// list imposes no restriction.
+///
+/// The successor of this type is [`Rule`].
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct EndpointRule {
     /// The endpoints to which the rule applies.

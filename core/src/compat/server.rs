@@ -17,10 +17,10 @@ use crate::server::config::NodeConfig;
 use crate::server::message::{Message, ToNode};
 use crate::server::{Counts, Membership, Settings, Tally, worker};
 
-/// The state machine of one worker thread: its connections, and the calls between them.
+/// A worker with the features of 0.1.1. Use [`node::Worker`](crate::node::Worker) in new code.
 ///
 /// [`Letter`] cannot confirm the usage of rate limits, so each of these workers can admit a whole
-/// burst before the control plane's update arrives. The nodes that the runtimes start wait instead.
+/// burst before the control plane's update arrives. The successor waits instead.
 #[derive(Debug)]
 pub struct Worker(worker::Worker, Collector);
 
@@ -83,12 +83,12 @@ pub(super) fn poll_worker(worker: &mut worker::Worker) -> Option<Action<Message>
     Some(ToNode::Quota(QuotaRequest::CountRates(usage)).send())
 }
 
-/// The control plane of a node.
+/// A control plane with the features of 0.1.1. Use [`ControlPlane`](crate::node::ControlPlane) in
+/// new code.
 ///
 /// It collects the upstreams of its own workers and of other nodes, and distributes the resulting
 /// routing table to all workers.
 #[derive(Debug)]
-#[doc(alias = "ControlPlane")]
 pub struct Node(crate::server::node::Node, WholeList);
 
 wrap_host!(

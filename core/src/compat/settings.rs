@@ -12,7 +12,7 @@ use crate::server::config::{NodeConfig, Rebalance};
 use crate::server::status::{About, Write};
 use ipnet::IpNet;
 
-/// The settings of a node, shared by all its workers.
+/// The settings that a node had in 0.1.1. Use [`NodeConfig`] in new code.
 #[derive(Clone, Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub struct Settings {

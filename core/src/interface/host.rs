@@ -1,8 +1,34 @@
 //! The interface between a state machine that owns connections and its I/O driver.
 //!
-//! A *host* is a state machine that owns connections: a node's worker, an agent, or a simulated
-//! client or service. (The term is unrelated to host names.) All hosts use the same [`Input`] and
+//! A *host* is a state machine that owns connections: a node's worker or control plane, or an
+//! agent. (The term is unrelated to host names.) All hosts use the same [`Input`] and
 //! [`Action`] types, so one driver can run any of them, on real or simulated sockets.
+//!
+//! # Writing a driver
+//!
+//! [`node`](crate::node#example) has a complete driver. For each host, a driver repeats these
+//! steps:
+//!
+//! 1. Call [`tick`](Machine::tick), and pass in [`Input::Wall`] if the second has changed.
+//! 2. Pass in the messages that other hosts have sent, and the datagrams that have arrived.
+//! 3. Accept connections, and report each as [`Input::Accepted`]. Each host needs its own
+//!    [`ConnIds`](crate::id::ConnIds), and its own table of sockets.
+//! 4. Read each socket whose [read capacity](Host::room) is not zero. Report data as
+//!    [`Input::Received`], the end of the stream once as [`Input::Eof`], and an error as
+//!    [`Input::Lost`].
+//! 5. Call [`poll`](Machine::poll) and perform each [`Action`], until there is none.
+//! 6. Write each [outbox](Host::outbox), and report the count as [`Input::Sent`] before you call
+//!    the host in any other way.
+//! 7. If any step has made progress, start again. Otherwise wait for a socket, a message or the
+//!    [`deadline`](Machine::deadline).
+//!
+//! A socket stays open after [`Input::Eof`] and [`Action::Finish`], until the host closes it. Ignore
+//! actions for a connection that you have already reported as lost or unreachable.
+//! [`Action::Read`] and [`Action::Write`] only save work: a driver that visits all sockets in each
+//! iteration can ignore them.
+//!
+//! Some variants keep their names from the first release: `Letter` is a message between hosts,
+//! `Note` is a log event, and `Wall` is the wall-clock time.
 
 mod app;
 mod notice;

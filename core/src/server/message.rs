@@ -1,9 +1,13 @@
 //! Messages between the state machines of one node: its workers, control plane and token verifier.
 
-use super::acme_client::{CertificateUpdate, ToAcme};
+mod driver;
+
+pub use driver::ToDriver;
+
+use super::acme_client::CertificateUpdate;
 use super::admin::{Request, Response};
 use super::cluster_query::Job;
-use super::domains::{Answer, Lookup};
+use super::domains::Answer;
 use super::snapshot::Snapshot;
 use super::verifier::TokenCheck;
 use crate::access::auth::claims::TokenClaims;
@@ -11,19 +15,17 @@ use crate::access::auth::index::Update;
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Revocation, RevokedName, Token};
 use crate::access::endpoints::Rules;
-use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult};
+use crate::access::endpoints::passwords::PasswordResult;
 use crate::access::login::Identity;
 use crate::access::quotas::{QuotaDecision, QuotaRequest, RateKey, RateReceipt};
 use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::Ring;
-use crate::cluster::history::Delivery;
 use crate::cluster::management::Registry;
 use crate::cluster::management::port::Failures;
-use crate::cluster::records::{Batch, Record};
+use crate::cluster::records::Record;
 use crate::interface::host::port_change::PortChange;
-use crate::interface::host::recipient::Recipient;
 use crate::interface::host::{Action, Address, Port};
 use crate::protocols::head::RequestHead;
 use crate::protocols::protection::{AccessReport, Protection};
@@ -72,20 +74,26 @@ pub struct PendingCall {
     pub end: bool,
 }
 
-/// A message between the state machines of one node.
+/// A message from one state machine of a node to another, or to the driver.
 ///
-/// Each recipient has its own message type, whose `send` method chooses the address. Sending a
-/// message to a machine that cannot handle it is therefore a compile error.
+/// Messages between state machines are opaque: deliver each one to the [`Address`] in its action.
+/// Only [`Message::Driver`] is for the driver itself, so match that variant first, and ignore its
+/// address. The constructors create the messages that a driver sends.
+// Each recipient has its own message type, whose `send` method chooses the address. Sending a
+// message to a machine that cannot handle it is therefore a compile error.
 #[derive(Clone)]
 #[non_exhaustive]
 pub enum Message {
     /// A message to the control plane.
+    #[doc(hidden)]
     Node(ToNode),
     /// A message to a worker.
+    #[doc(hidden)]
     Worker(ToWorker),
     /// A message to the token verifier.
+    #[doc(hidden)]
     Verifier(ToVerifier),
-    /// A message to a part of the driver.
+    /// Work that the driver must do.
     Driver(ToDriver),
 }
 
@@ -386,31 +394,9 @@ pub enum ToVerifier {
     Stop,
 }
 
-/// A message to a part of the driver. The type is exhaustive, so that no driver can overlook one.
-#[derive(Clone, Debug)]
-pub enum ToDriver {
-    /// Write these records to the state directory, and respond with [`ToNode::Stored`].
-    Store(Batch),
-    /// A message to the ACME client.
-    Acme(ToAcme),
-    /// Query the DNS records of a custom domain, and respond with [`ToNode::DomainLookedUp`].
-    LookUpDomain(Box<Lookup>),
-    /// Compare a password with its hash, and send [`ToWorker::PasswordChecked`] to all workers.
-    CheckPassword(Box<PasswordCheck>),
-    /// Decide whether a token is genuine.
-    CheckToken(Box<TokenCheck>),
-    /// Redeem a code at the login provider, and respond with [`ToWorker::CodeRedeemed`].
-    RedeemCode(Box<login::Redemption>),
-    /// Log an event of a login.
-    LogLogin(Box<login::Notice>),
-    /// Send this request to the webhook's receiver, and report the result to the history.
-    Webhook(Box<Delivery>),
-    /// Select TLS passthrough for new connections by the rules of this snapshot.
-    Preface(Arc<Snapshot>),
-}
-
 impl Message {
     /// Reports, in debug builds, that a driver delivered this message to the wrong machine.
+    #[doc(hidden)]
     #[track_caller]
     pub fn misaddressed(&self) {
         debug_assert!(false, "delivered to the wrong machine: {self:?}");
@@ -435,25 +421,6 @@ impl ToVerifier {
     /// Returns the action that sends this message.
     pub fn send(self) -> Action<Message> {
         Action::Letter { to: Address::Verifier, letter: Message::Verifier(self) }
-    }
-}
-
-impl ToDriver {
-    /// Returns the action that sends this message.
-    pub fn send(self) -> Action<Message> {
-        let recipient = match self {
-            Self::Store(_) => Recipient::Storage,
-            Self::Acme(_) => Recipient::Acme,
-            Self::LookUpDomain(_) => Recipient::Resolver,
-            Self::CheckPassword(_) => Recipient::Passwords,
-            Self::RedeemCode(_) | Self::LogLogin(_) => Recipient::Login,
-            Self::CheckToken(_) => Recipient::Tokens,
-            Self::Webhook(_) => Recipient::Webhook,
-            Self::Preface(_) => Recipient::Preface,
-        };
-        let to = recipient.address();
-        debug_assert_eq!(Recipient::at(to), Some(recipient), "missing from `Recipient::ALL`");
-        Action::Letter { to, letter: Message::Driver(self) }
     }
 }
 

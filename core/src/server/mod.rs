@@ -1,15 +1,9 @@
-//! The server side of Pico: workers that proxy requests, and the control plane that routes them.
+//! The node of release 0.1.1. Use [`node`](crate::node) in new code.
 //!
-//! A [`Worker`] owns connections: clients on the proxy port, agents on the upstream port, operators
-//! on the admin port, and links to and from other nodes on the gossip port. A call reaches its
-//! tunnel in one of three ways:
-//!
-//! - by a move in memory, if the same worker owns the tunnel;
-//! - as a message, if another worker of the node owns it;
-//! - over a link (`spec/link.md`), if another node owns it.
-//!
-//! The [`Node`] is the control plane. It collects the upstreams that workers and other nodes
-//! report, and distributes one routing table to all workers.
+//! [`Node`] and [`Worker`] wrap today's state machines, but [`Settings`] and [`Letter`] cannot
+//! grow. These wrappers therefore have no tenants, managed rules, storage or public ports.
+
+// The private modules implement today's node, which `crate::node` exports and documents.
 
 mod access;
 pub(crate) mod acme_client;

@@ -15,6 +15,19 @@ pub struct StoredState {
 }
 
 impl StoredState {
+    /// Reads the bytes that the driver has written for the node's [batches](crate::node::RecordBatch).
+    /// Pass an empty slice at the first start. Records that have expired by `now` are dropped.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the bytes are not a sequence of records. Do not start the node with an empty state
+    /// instead: it would have lost the rules that protect its endpoints. The encoding has no
+    /// checksum, so a driver that must detect all corruption adds its own.
+    pub fn decode(bytes: &[u8], now: Wall) -> Result<Self, DamagedState> {
+        let records = Record::decode_all(bytes).map_err(|_| DamagedState)?;
+        Ok(Self::new(now, records, Vec::new()))
+    }
+
     /// Combines the records of a state directory with the entries of a revocations file.
     #[doc(hidden)]
     pub fn new(now: Wall, records: Vec<Record>, revocations: Vec<Revocation>) -> Self {
@@ -25,3 +38,9 @@ impl StoredState {
         self.records.iter().any(|record| record.kind.is_object())
     }
 }
+
+/// The error of [`StoredState::decode`].
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the stored records are incomplete or damaged; restore them from a backup")]
+#[non_exhaustive]
+pub struct DamagedState;

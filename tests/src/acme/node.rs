@@ -8,7 +8,8 @@ use pico_core::id::ConnId;
 use pico_core::internal::acme::{Input, Response};
 use pico_core::internal::certificates::{AcmeClient, Action};
 use pico_core::internal::challenges::DnsResponder;
-use pico_core::internal::server::{Message, ToDriver, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{DriverRequest, Message};
 use pico_core::{Machine as _, Wall};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -91,7 +92,7 @@ impl App for AcmeDriver {
 
     fn react(&mut self, input: host::Input<Message>) {
         let now = self.io.clock.now();
-        if let host::Input::Letter(Message::Driver(ToDriver::Acme(message))) = input {
+        if let host::Input::Letter(Message::Driver(DriverRequest::Acme(message))) = input {
             self.client.receive(now, message);
         } else if let host::Input::Wall(wall) = input {
             self.client.handle(now, Input::Wall(wall));

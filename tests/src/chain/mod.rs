@@ -11,10 +11,10 @@ use crate::kernel::{MachineId, Place, Trace, World};
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::agent;
+use pico_core::agent::{AgentMachine, ListenerOptions, Options};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
-use pico_core::internal::agent::{Agent, ListenerOptions, Options};
-use pico_core::internal::server::{Node, NodeConfig, Worker};
+use pico_core::node::{ControlPlane, NodeConfig, Worker};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits};
 use std::sync::Arc;
@@ -56,7 +56,7 @@ impl Chain {
         world.listen(PROXY, Port::Proxy, vec![worker]);
         world.listen(UPSTREAM, Port::Upstream, vec![worker]);
         let place = Place { process, address: Address::Node };
-        world.add_machine(place, "node", |seed, now| Node::new(now, &config, seed));
+        world.add_machine(place, "node", |seed, now| ControlPlane::new(now, &config, seed));
         let to = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() };
         let endpoint = "a".parse().expect("a valid name");
         let listener = ListenerOptions::new(endpoint, to);
@@ -66,7 +66,7 @@ impl Chain {
         let process = world.process(Member { role: Role::Agent, at: 0 });
         let place = Place { process, address: Address::Worker(id) };
         let agent = world.add_machine(place, "agent", |seed, now| {
-            Agent::new(now, settings, seed.clone(), limits).expect("the settings are valid")
+            AgentMachine::new(now, settings, seed.clone(), limits).expect("the settings are valid")
         });
         let process = world.process(Member { role: Role::Service, at: 0 });
         let place = Place { process, address: Address::Node };
@@ -99,7 +99,7 @@ impl Chain {
         assert!(world.host::<ScriptedPeer>(client).over, "the client did not disconnect in time");
         let (worker, agent, service) = (self.worker, self.agent, self.service);
         let calls = |world: &World| {
-            (world.host::<Worker>(worker).calls(), world.host::<Agent>(agent).calls())
+            (world.host::<Worker>(worker).calls(), world.host::<AgentMachine>(agent).calls())
         };
         world.run(world.now() + rest, |world| {
             let tunnel_only = world.host::<Worker>(worker).connections() == 1;

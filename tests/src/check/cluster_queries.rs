@@ -8,7 +8,8 @@ use crate::run::{Instance, Run, parse_revocation};
 use crate::sometimes;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::internal::server::{Node, RouteKey};
+use pico_core::internal::server::RouteKey;
+use pico_core::node::ControlPlane;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -85,7 +86,8 @@ fn check_truth(run: &Run, node: &Instance, query: &Query) -> Result<(), String> 
     };
     // Compares the traffic in a row with the counters that invariant 22 checks.
     let check_requests = |row: &Value, endpoint: Option<&str>| {
-        let all = nodes.iter().filter_map(|it| run.node(it)).flat_map(Node::endpoint_metrics);
+        let all =
+            nodes.iter().filter_map(|it| run.node(it)).flat_map(ControlPlane::endpoint_metrics);
         let is_wanted = |key: &Option<RouteKey>| {
             endpoint.is_none() || key.as_ref().map(|key| key.id.as_str()) == endpoint
         };

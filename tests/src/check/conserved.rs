@@ -3,7 +3,7 @@
 use super::{Invariant, InvariantChecker, Violation};
 use crate::case::Role;
 use crate::run::{Instance, Run};
-use pico_core::internal::server::Worker;
+use pico_core::node::Worker;
 
 /// Checks that each worker's request counters add up.
 #[derive(Debug, Default)]

@@ -57,7 +57,7 @@ impl InvariantChecker for Checker {
 fn counted(run: &Run) -> BTreeMap<String, Sums> {
     let mut all = BTreeMap::<String, Sums>::new();
     let nodes = run.instances.of(Role::Node).filter_map(|instance| run.node(instance));
-    for (endpoint, counts) in nodes.flat_map(pico_core::internal::server::Node::endpoint_metrics) {
+    for (endpoint, counts) in nodes.flat_map(pico_core::node::ControlPlane::endpoint_metrics) {
         let sums = all
             .entry(endpoint.map(|key| key.encode().to_string()).unwrap_or_default())
             .or_default();

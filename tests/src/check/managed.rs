@@ -8,8 +8,8 @@ use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
 use http::Method;
 use pico_core::Instant;
+use pico_core::endpoints::Authentication;
 use pico_core::internal::management::Registry;
-use pico_core::internal::rules::Authentication;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Compares each node's objects with their earlier states, and with the vendor's confirmations.

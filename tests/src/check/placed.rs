@@ -6,7 +6,7 @@ use crate::case::Role;
 use crate::explain::describe;
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run};
-use pico_core::internal::server::Worker;
+use pico_core::node::Worker;
 use std::collections::BTreeSet;
 
 /// Compares each request's endpoint with the service that received it.

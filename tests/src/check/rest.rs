@@ -5,8 +5,8 @@ use crate::actors::Client;
 use crate::case::{Member, Role};
 use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run};
-use pico_core::internal::agent::Agent;
-use pico_core::internal::server::Worker;
+use pico_core::agent::AgentMachine;
+use pico_core::node::Worker;
 
 /// Checks for leaked resources once the cluster is idle, and for running processes after the final
 /// shutdown.
@@ -80,7 +80,7 @@ fn find_leak(run: &Run, instance: &Instance) -> Option<(MachineId, String)> {
         Role::Agent => {
             let machine = instance.machines[0];
             let (calls, holds) =
-                (run.world.host::<Agent>(machine).calls(), run.world.connections(machine));
+                (run.world.host::<AgentMachine>(machine).calls(), run.world.connections(machine));
             let what = format!("{calls} calls and {holds} connections are open");
             // Allow one connection for a health check that is in progress.
             let service = Member { role: Role::Service, ..instance.member };

@@ -3,7 +3,8 @@
 use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
-use pico_core::internal::server::{Message, Node, NodeConfig, ToNode, Worker};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{ControlPlane, Message, NodeConfig, Worker};
 use pico_core::routing::Place;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -13,7 +14,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Server {
     worker: Worker,
-    node: Node,
+    node: ControlPlane,
     ids: ConnIds,
     conns: BTreeMap<ConnId, Conn>,
     /// The tunnel connections that the worker has registered with the node as upstreams.
@@ -35,7 +36,7 @@ impl Server {
         config.log_requests = false;
         let seed = Seed::from_u64(1);
         let worker = Worker::new(now, WorkerId(0), &config, &seed);
-        let node = Node::new(now, &config, &seed);
+        let node = ControlPlane::new(now, &config, &seed);
         let ids = ConnIds::new(Side::Accepted);
         let mut server = Self { worker, node, ids, conns: BTreeMap::new(), serving: Vec::new() };
         server.settle(now);
@@ -102,7 +103,7 @@ impl Server {
 
     /// Starts a graceful shutdown.
     pub fn drain(&mut self, now: Instant) {
-        self.node.handle(now, Input::Letter(Message::Node(ToNode::Drain)));
+        self.node.handle(now, Input::Letter(Message::drain()));
         self.settle(now);
     }
 

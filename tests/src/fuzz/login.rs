@@ -4,11 +4,12 @@
 //! the ticket and the session of a real login, which the fuzzer could not guess.
 
 use crate::login::{self, DOMAIN, PROVIDER};
+use pico_core::endpoints::Rules;
 use pico_core::head::RequestHead;
 use pico_core::host::{Action, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::rules::Rules;
-use pico_core::internal::server::{Message, NodeConfig, ToDriver, ToNode, Worker};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{DriverRequest, Message, NodeConfig, Worker};
 use pico_core::routing::Hosts;
 use pico_core::{Instant, Machine as _, Seed, Wall};
 use std::sync::Arc;
@@ -99,7 +100,7 @@ impl Node {
             let Action::Letter { letter, .. } = action else { continue };
             if let Message::Node(ToNode::FindUpstream(call)) = letter {
                 calls.push((call.endpoint.encode().to_string(), call.head));
-            } else if let Message::Driver(ToDriver::RedeemCode(request)) = letter
+            } else if let Message::Driver(DriverRequest::RedeemCode(request)) = letter
                 && let Action::Letter { letter, .. } = request.reply(login::redeem(&request))
             {
                 self.worker.handle(now, Input::Letter(letter));

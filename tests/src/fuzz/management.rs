@@ -9,10 +9,9 @@ use pico_core::id::{Boot, ConnIds, Side, WorkerId};
 use pico_core::internal::management::{CredentialCheck, Index, decode_page, reconcile};
 use pico_core::internal::records::{self, Kind, NEVER, Record};
 use pico_core::internal::revocations;
-use pico_core::internal::server::{
-    Message, Node, NodeConfig, PortRange, ToNode, ToVerifier, ToWorker, Worker,
-};
+use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
+use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
 use pico_core::{Instant, Machine as _, Seed, Wall};
 use serde_json::Value;
 use std::sync::Arc;
@@ -20,7 +19,7 @@ use std::time::Duration;
 
 /// A standalone node whose admin port accepts every token.
 struct Api {
-    node: Node,
+    node: ControlPlane,
     worker: Worker,
     ids: ConnIds,
 }
@@ -49,7 +48,7 @@ impl Api {
         config.management = true;
         config.public_ports = Some(PortRange::new(Some([127, 0, 0, 1].into()), 1..=4));
         let seed = Seed::from_u64(1);
-        let mut node = Node::new(NOW, &config, &seed);
+        let mut node = ControlPlane::new(NOW, &config, &seed);
         let mut worker = Worker::new(NOW, WorkerId(0), &config, &seed);
         node.handle(NOW, Input::Wall(Wall::from_unix(UNIX)));
         worker.handle(NOW, Input::Wall(Wall::from_unix(UNIX)));

@@ -4,8 +4,8 @@ use crate::choices::{Choices, keyed};
 use bytes::BytesMut;
 use pico_core::host::{Event, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::server::{NodeConfig, Worker};
 use pico_core::internal::tcp::{Action, PATH, Stream};
+use pico_core::node::{NodeConfig, Worker};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, ws};
 use std::sync::Arc;
 

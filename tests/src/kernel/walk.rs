@@ -8,7 +8,7 @@ use core::fmt::Debug;
 use core::hash::Hasher;
 use core::net::{IpAddr, SocketAddr};
 use pico_core::host::{Action, Input};
-use pico_core::internal::server::Message;
+use pico_core::node::Message;
 use pico_core::rpc::Word;
 use pico_core::server::Letter;
 

@@ -10,16 +10,15 @@ use crate::wires_of_host;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::agent::{Server, Service};
+use pico_core::agent::{
+    AgentMachine as Machine, BearerToken, HealthCheck, HealthProbe, ListenerId, ListenerOptions,
+    Message, Options, Server, Service,
+};
+use pico_core::endpoints::PasswordCheck;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, Boot, ConnId, WorkerId};
-use pico_core::internal::agent::{
-    Agent as Machine, HealthCheck, HealthProbe, ListenerId, ListenerOptions, Message, Options,
-    Token,
-};
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
-use pico_core::internal::passwords::PasswordCheck;
 use pico_core::rpc::{Identity, Role};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::VecDeque;
@@ -268,7 +267,7 @@ impl Subject for Agent {
                 if self.limits.streams == 2 {
                     events.push(Event::Input(Input::Letter(replay(SERVICES[usize::from(*other)]))));
                 }
-                let token = Token(if *other { "other" } else { "one" }.into());
+                let token = BearerToken(if *other { "other" } else { "one" }.into());
                 Some(Event::Input(Input::Letter(Message::Token(token))))
             }
             Step::Drain => Some(Event::Input(Input::Letter(Message::Drain))),

@@ -7,7 +7,8 @@ use core::any::Any;
 use core::fmt::Debug;
 use pico_core::host::{Action, Host, Input};
 use pico_core::id::ConnId;
-use pico_core::internal::server::{Message, ToWorker};
+use pico_core::internal::server::ToWorker;
+use pico_core::node::Message;
 use pico_core::{Instant, Limits, Outbox};
 
 /// Runs the simulated peer of every tunnel, makes the `chosen` peer perform an operation, and

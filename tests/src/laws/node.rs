@@ -18,9 +18,8 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
 use pico_core::id::{AskId, Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{
-    Message, Node as Machine, NodeConfig, PendingCall, ToNode, ToVerifier, ToWorker,
-};
+use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
+use pico_core::node::{ControlPlane as Machine, Message, NodeConfig};
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
 use pico_core::server::{CallId, Membership};
 use pico_core::{Instant, Outbox, Seed};

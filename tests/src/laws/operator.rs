@@ -4,8 +4,9 @@
 use crate::choices::Choices;
 use pico_core::Reason;
 use pico_core::internal::admin::{Caller, Job, Operation, Request, Response, StatusQuery};
-use pico_core::internal::server::{ToWorker, Worker as Machine};
+use pico_core::internal::server::ToWorker;
 use pico_core::internal::status::StatusReport;
+use pico_core::node::Worker as Machine;
 use pico_core::server::status::{Format, Listing, Metrics, Numbers, Paging, Query};
 use std::sync::Arc;
 

@@ -2,8 +2,8 @@
 
 use data_encoding::BASE64;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule, Users};
-use pico_core::internal::passwords::{PasswordCheck, PasswordResult, add_user};
+use pico_core::endpoints::{Access, EndpointRule, PasswordCheck, Users};
+use pico_core::internal::passwords::{PasswordResult, add_user};
 
 /// The entry of the user `ann`, whose password is `password`.
 pub const ANN: &str = "ann:$apr1$H6uskkkW$LyEjAbLzPSldSIGrphZ///";

@@ -6,8 +6,9 @@ use crate::choices::Choices;
 use bytes::{Bytes, BytesMut};
 use pico_core::id::Boot;
 use pico_core::internal::records::{
-    Action, Batch, Input, Kind, Machine, Options, PULLS_MAX, Page, Record, Request, Summary,
+    Action, Input, Kind, Machine, Options, PULLS_MAX, Page, Record, Request, Summary,
 };
+use pico_core::node::RecordBatch;
 use pico_core::{Instant, Outbox, Wall};
 use std::collections::BTreeMap;
 
@@ -17,7 +18,7 @@ pub struct Records {
     /// The requests in flight.
     pulls: Vec<Request>,
     /// The batch that is being written.
-    writing: Option<Batch>,
+    writing: Option<RecordBatch>,
     /// Whether the last write failed.
     failed: bool,
     /// The last stored version of each record.
@@ -70,11 +71,10 @@ impl Records {
     fn finish_write(&mut self, success: bool) -> Option<Input> {
         let batch = self.writing.take()?;
         self.failed = !success;
-        if !success || matches!(batch, Batch::Replace(_)) {
+        if !success || batch.replaces_all() {
             self.stored.clear();
         }
-        let (Batch::Append(records) | Batch::Replace(records)) = batch;
-        for record in records.into_iter().filter(|_| success) {
+        for record in batch.records().iter().filter(|_| success).cloned() {
             self.stored.insert((record.kind, record.key.to_vec()), record);
         }
         Some(Input::Stored(success))
@@ -150,7 +150,7 @@ impl Subject for Records {
             }
             Action::Store(batch) => {
                 assert!(
-                    !self.failed || matches!(batch, Batch::Replace(_)),
+                    !self.failed || batch.replaces_all(),
                     "records were appended after a failed write"
                 );
                 assert!(self.writing.replace(batch).is_none(), "two writes are in flight");

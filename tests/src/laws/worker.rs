@@ -12,17 +12,14 @@ use crate::wires_of_host;
 use bytes::BytesMut;
 use http::Method;
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName, Token};
-use pico_core::endpoints::EndpointRules;
+use pico_core::endpoints::{EndpointRules, PasswordCheck};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::Principal;
 use pico_core::internal::admin;
-use pico_core::internal::admin::Renderer;
-use pico_core::internal::passwords::PasswordCheck;
-use pico_core::internal::server::{
-    Message, NodeConfig, PendingCall, ToDriver, ToNode, ToVerifier, ToWorker, Worker as Machine,
-};
+use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
+use pico_core::node::{DriverRequest, Message, NodeConfig, Worker as Machine};
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
 use pico_core::rpc::{Role, Word};
 use pico_core::server::CallId;
@@ -207,7 +204,7 @@ impl Worker {
             Message::Verifier(ToVerifier::Verify { port, token, .. }) => {
                 self.unverified.push((port, token));
             }
-            Message::Driver(ToDriver::CheckPassword(check)) => self.checks.push_back(*check),
+            Message::Driver(DriverRequest::CheckPassword(check)) => self.checks.push_back(*check),
             Message::Node(_) | Message::Worker(_) | Message::Verifier(_) | _ => {}
         }
     }
@@ -265,7 +262,7 @@ impl Subject for Worker {
         config.rules = endpoints.rules();
         config.agents_on_proxy_port = true;
         config.shortcut_requests = shortcuts.into();
-        config.renderer = Renderer::Detailed(pico_io::admin::render);
+        pico_io::admin::enable_admin_pages(&mut config);
         let machine = Machine::new(now, ME, &config, &Seed::from_u64(3));
         let other_tunnel = ConnIds::new(Side::Accepted).issue();
         let world = Self {

@@ -204,7 +204,7 @@ fn normalize_note(note: &Note) -> Note {
     note
 }
 
-impl Normalize for pico_core::internal::agent::Message {
+impl Normalize for pico_core::agent::Message {
     fn normalize(&self, lane: &str, view: &mut View<'_>) {
         view.event(lane, self);
     }

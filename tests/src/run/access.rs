@@ -13,7 +13,8 @@ use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::passwords::PasswordResult;
-use pico_core::internal::server::{Message, NodeConfig, ToDriver, ToNode, ToWorker};
+use pico_core::internal::server::ToWorker;
+use pico_core::node::{DriverRequest, Message, NodeConfig};
 use pico_core::quotas::Quotas;
 use pico_core::{Dice, Instant, Seed};
 use pico_io::run::prefaces;
@@ -57,9 +58,9 @@ impl App for Delegate {
 
     fn react(&mut self, input: Input<Message>) {
         let Input::Letter(Message::Driver(message)) = input else { return };
-        if let ToDriver::Preface(snapshot) = message {
+        if let DriverRequest::PassthroughRules(snapshot) = message {
             self.passthrough.set_rules(&snapshot.rules);
-        } else if let ToDriver::CheckPassword(check) = message {
+        } else if let DriverRequest::CheckPassword(check) = message {
             let done = self.io.clock.now() + self.dice.span(Duration::ZERO, HASH_TIME_MAX);
             self.io.timers.set(self.results.len(), done);
             self.results.push(check.result(rules::verify(&check)));
@@ -152,8 +153,8 @@ impl Run {
             } else if version != period.version {
                 self.rule_periods[index].until = Some(now);
                 self.rule_periods.push(RulePeriod { version, from: now, ..period });
-                let rules = Arc::new(rules::compile(&self.case, version));
-                self.world.send(period.node, Message::Node(ToNode::Rules(rules)));
+                let rules = rules::compile(&self.case, version);
+                self.world.send(period.node, Message::set_rules(rules));
             }
         }
     }

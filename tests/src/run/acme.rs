@@ -12,7 +12,7 @@ use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{Manager, Method, Options, RenewalState};
 use pico_core::internal::certificates::{AcmeClient, Names};
 use pico_core::internal::host::Recipient;
-use pico_core::internal::server::Node;
+use pico_core::node::ControlPlane;
 use std::collections::BTreeSet;
 
 impl Run {
@@ -44,7 +44,7 @@ impl Run {
             name_server: None,
         };
         let clocks = (self.world.local(process), self.world.wall(process));
-        let node = self.world.host::<Node>(machines[0]);
+        let node = self.world.host::<ControlPlane>(machines[0]);
         let client = AcmeClient::new(clocks, manager, names, vec!["proxy".into()], node);
         let place = Place { process, address: Recipient::Acme.address() };
         let mut driver = AcmeDriver::new(client, ca_address());

@@ -12,11 +12,11 @@ use core::net::SocketAddr;
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::agent;
+use pico_core::agent::{
+    AgentMachine, BearerToken, HealthCheck, HealthProbe, ListenerOptions, Options, TcpOptions,
+};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
-use pico_core::internal::agent::{
-    Agent, HealthCheck, HealthProbe, ListenerOptions, Options, TcpOptions, Token,
-};
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits, Seed};
@@ -135,14 +135,15 @@ impl Run {
         let token = self.agent_token(member);
         let mut options = Options::new(server, me, vec![listener]);
         (options.tunnels, options.wire) = (tunnels, wire);
-        (options.fresh_tokens, options.token) = (token.is_some(), token.map(Token));
+        (options.fresh_tokens, options.token) = (token.is_some(), token.map(BearerToken));
         let agent_id = (member.at as u64) << 32 | (self.instances.start_count(member) as u64) << 1;
         options.instance = self.case.shape.history.then_some(agent_id);
         options.report_access = self.case.shape.history;
         let limits = self.limits();
         let place = Place { process, address: Address::Worker(WorkerId(0)) };
         let machine = self.world.add_machine(place, name, |seed, now| {
-            Agent::new(now, options, seed.clone(), limits).expect("the agent settings are valid")
+            AgentMachine::new(now, options, seed.clone(), limits)
+                .expect("the agent settings are valid")
         });
         self.enable_tls_client(machine)
     }

@@ -11,8 +11,8 @@ use core::time::Duration;
 use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::host::Recipient;
-use pico_core::internal::records::Batch;
-use pico_core::internal::server::{Message, StoredState, ToDriver, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{DriverRequest, Message, RecordBatch, StoredState};
 use pico_core::{Instant, Seed};
 use pico_io::state::StateDir;
 use std::collections::{BTreeMap, VecDeque};
@@ -27,7 +27,7 @@ struct Writer {
     disk: Disk,
     dir: StateDir<Disk>,
     faults: Vec<(Range<Instant>, DiskFault)>,
-    batches: VecDeque<Batch>,
+    batches: VecDeque<RecordBatch>,
     /// The result of the current batch, which is reported when its operations have completed.
     result: Option<bool>,
 }
@@ -45,7 +45,7 @@ impl Writer {
             self.io.actions.extend(self.result.take().map(|it| ToNode::Stored(it).send()));
             let Some(batch) = self.batches.pop_front() else { return };
             let is_stored = self.dir.write(&batch).is_ok();
-            sometimes!(StateRewritten if is_stored && matches!(batch, Batch::Replace(_)));
+            sometimes!(StateRewritten if is_stored && batch.replaces_all());
             self.result = Some(is_stored);
         }
     }
@@ -66,7 +66,7 @@ impl App for Writer {
     }
 
     fn react(&mut self, input: Input<Message>) {
-        if let Input::Letter(Message::Driver(ToDriver::Store(batch))) = input {
+        if let Input::Letter(Message::Driver(DriverRequest::Store(batch))) = input {
             self.batches.push_back(batch);
             if self.result.is_none() {
                 self.resume();

@@ -8,10 +8,9 @@ use crate::kernel::{MachineId, Place, ProcessId};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Limits;
-use pico_core::agent::Server;
+use pico_core::agent::{BearerToken, Server};
 use pico_core::host::{Address, Port, Wire};
 use pico_core::id::WorkerId;
-use pico_core::internal::agent::Token;
 use pico_core::internal::forward::{Failure, Forwarder, Options, Outcome, Report};
 use pico_core::internal::resume::Budget;
 use std::sync::Arc;
@@ -56,7 +55,9 @@ impl Run {
             server: Server { host: NAME.into(), port: PORTS[0].1, prefix: String::new() },
             wire: self.wire(),
             proxy: None,
-            token: self.tcp_credentials(id).map(|header| Token(header.replace("Bearer ", ""))),
+            token: self
+                .tcp_credentials(id)
+                .map(|header| BearerToken(header.replace("Bearer ", ""))),
             grace: Duration::ZERO,
             budget: budget.clone(),
         };

@@ -8,7 +8,8 @@ use pico_core::host::{self, App, Event, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::history::{Delivery, Input, Options, Outcome, WebhookOptions};
 use pico_core::internal::host::Recipient;
-use pico_core::internal::server::{Message, ToDriver, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{DriverRequest, Message};
 use pico_core::seed::fnv1a;
 use std::collections::VecDeque;
 
@@ -53,7 +54,7 @@ impl App for Outgoing {
     }
 
     fn react(&mut self, input: host::Input<Message>) {
-        if let host::Input::Letter(Message::Driver(ToDriver::Webhook(delivery))) = input {
+        if let host::Input::Letter(Message::Driver(DriverRequest::Webhook(delivery))) = input {
             self.1.push_back(*delivery);
         }
     }

@@ -13,7 +13,7 @@ use pico_core::host::{Address, App, Event, Input, Io, Raw};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::login::{Failure, Redemption};
-use pico_core::internal::server::{Message, ToDriver};
+use pico_core::node::{DriverRequest, Message};
 use pico_core::{Dice, Seed};
 
 /// Redeems codes at a provider that is sometimes unavailable, or slower than the node's timeout.
@@ -39,7 +39,9 @@ impl App for ProviderClient {
     }
 
     fn react(&mut self, input: Input<Message>) {
-        let Input::Letter(Message::Driver(ToDriver::RedeemCode(request))) = input else { return };
+        let Input::Letter(Message::Driver(DriverRequest::RedeemCode(request))) = input else {
+            return;
+        };
         let most = Duration::from_secs(if self.dice.chance(1, 6) { 60 } else { 1 });
         let done = self.io.clock.now() + self.dice.span(Duration::ZERO, most);
         self.io.timers.set(self.requests.len(), done);

@@ -49,10 +49,10 @@ use crate::gossip::Peer;
 use crate::kernel::{MachineId, Trace, World};
 use core::time::Duration;
 use intruder::Intruder;
+use pico_core::agent::AgentMachine;
 use pico_core::gossip;
 use pico_core::id::ConnId;
-use pico_core::internal::agent::Agent;
-use pico_core::internal::server::Node;
+use pico_core::node::ControlPlane;
 use pico_core::{Instant, Seed};
 use pico_io::transport::tls::TlsPort;
 use schedule::Schedule;
@@ -310,13 +310,13 @@ impl Run {
     }
 
     /// Returns the control plane of a node process, or `None` for a gossip-only node.
-    pub fn node(&self, instance: &Instance) -> Option<&Node> {
+    pub fn node(&self, instance: &Instance) -> Option<&ControlPlane> {
         let machine = instance.machines.first().filter(|_| instance.member.role == Role::Node)?;
-        (!self.case.shape.gossip_only).then(|| self.world.host::<Node>(*machine))
+        (!self.case.shape.gossip_only).then(|| self.world.host::<ControlPlane>(*machine))
     }
 
     /// Returns the state machine with ID `machine` if it is a node's control plane.
-    pub fn node_at(&self, machine: MachineId) -> Option<&Node> {
+    pub fn node_at(&self, machine: MachineId) -> Option<&ControlPlane> {
         self.instances
             .owner_of(machine)
             .filter(|instance| instance.machines[0] == machine)
@@ -329,13 +329,13 @@ impl Run {
         if self.case.shape.gossip_only {
             return Some(&self.world.host::<Peer>(*machine).gossip);
         }
-        self.world.host::<Node>(*machine).gossip()
+        self.world.host::<ControlPlane>(*machine).gossip()
     }
 
     /// Returns the agent state machine if this process is an agent.
-    pub fn agent(&self, instance: &Instance) -> Option<&Agent> {
+    pub fn agent(&self, instance: &Instance) -> Option<&AgentMachine> {
         let machine = instance.machines.first().filter(|_| instance.member.role == Role::Agent)?;
-        Some(self.world.host::<Agent>(*machine))
+        Some(self.world.host::<AgentMachine>(*machine))
     }
 
     /// Returns the simulated host at the other end of a connection. If that is the load balancer,

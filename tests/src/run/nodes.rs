@@ -10,8 +10,7 @@ use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
-use pico_core::internal::admin::Renderer;
-use pico_core::internal::server::{Message, Node, NodeConfig, PortRange, Worker};
+use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
 use pico_core::server::Membership;
 
 /// The host name that resolves to all nodes, used when nodes join by DNS.
@@ -39,7 +38,7 @@ impl Run {
         let place = Place { process, address: Address::Node };
         let mut restored = None;
         let mut machines = vec![self.world.add_machine(place, name, |seed, now| {
-            let mut node = Node::new(now, &config, seed);
+            let mut node = ControlPlane::new(now, &config, seed);
             restored = node.take_revocation_update();
             node
         })];
@@ -99,7 +98,7 @@ impl Run {
         config.udp_idle_timeout = core::time::Duration::from_hours(24);
         config.management = true;
         config.endpoint_metrics = usize::MAX;
-        config.renderer = Renderer::Detailed(pico_io::admin::render);
+        pico_io::admin::enable_admin_pages(&mut config);
         if shape.public_ports {
             config.public_ports = Some(PortRange::new(Some(member.ip()), super::ports::RANGE));
         }

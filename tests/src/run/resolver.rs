@@ -4,9 +4,9 @@ use super::Run;
 use crate::kernel::{Place, ProcessId};
 use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
-use pico_core::internal::domains::Answer;
 use pico_core::internal::host::Recipient;
-use pico_core::internal::server::{Message, ToDriver, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{DomainRecords, DriverRequest, Message};
 use pico_core::{Dice, Seed};
 
 /// A resolver for which every domain is an alias of its endpoint, but one lookup in four fails.
@@ -30,8 +30,11 @@ impl App for Resolver {
     }
 
     fn react(&mut self, input: Input<Message>) {
-        let Input::Letter(Message::Driver(ToDriver::LookUpDomain(lookup))) = input else { return };
-        let mut answer = Answer { has_failed: self.dice.below(4) == 0, ..Answer::default() };
+        let Input::Letter(Message::Driver(DriverRequest::LookUpDomain(lookup))) = input else {
+            return;
+        };
+        let mut answer = DomainRecords::default();
+        answer.has_failed = self.dice.below(4) == 0;
         if !answer.has_failed {
             answer.alias = lookup.cluster.first().cloned();
             answer.addresses.push([192, 0, 2, 1].into());

@@ -7,9 +7,9 @@ use crate::gossip;
 use core::iter::successors;
 use core::time::Duration;
 use pico_core::Instant;
+use pico_core::agent;
 use pico_core::host::Notice;
-use pico_core::internal::agent;
-use pico_core::internal::server::{Message, ToNode};
+use pico_core::node::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 
@@ -370,7 +370,7 @@ impl Run {
                 self.world.send(machine, gossip::Order::Drain);
                 self.world.send(machine, gossip::Order::Leave);
             }
-            Role::Node => self.world.send(machine, Message::Node(ToNode::Drain)),
+            Role::Node => self.world.send(machine, Message::drain()),
             Role::Agent => self.world.send(machine, agent::Message::Drain),
             Role::Service | Role::Balancer | Role::Client | Role::Operator | Role::Ca => {
                 return self.execute(member, ProcessAction::Crash { back, renamed: false });

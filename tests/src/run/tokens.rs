@@ -4,9 +4,9 @@ use super::{Run, at};
 use crate::case::{Member, Role};
 use crate::kernel::{MachineId, Place, ProcessId, START_UNIX_SECS};
 use core::time::Duration;
+use pico_core::agent;
 use pico_core::gossip::Key;
 use pico_core::host::{Address, Port};
-use pico_core::internal::agent;
 use pico_io::auth::verifier::Verifier;
 use pico_io::auth::{AuthPort, sign};
 use serde_json::json;
@@ -131,7 +131,7 @@ impl Run {
         }
         let machine = self.instances.current(member).map(|instance| instance.machines[0]);
         if let Some((machine, token)) = machine.zip(self.agent_token(member)) {
-            self.world.send(machine, agent::Message::Token(agent::Token(token)));
+            self.world.send(machine, agent::Message::Token(agent::BearerToken(token)));
         }
     }
 }

@@ -1,9 +1,10 @@
 //! The state machine of an agent's admin port. The test plays two workers.
 
 use bytes::BytesMut;
+use pico_core::agent::Message;
 use pico_core::host::{Action, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
-use pico_core::internal::agent::{AdminOptions, AdminPort, Message, Status};
+use pico_core::internal::agent::{AdminOptions, AdminPort, Status};
 use pico_core::server::status::{About, Written};
 use pico_core::{Instant, Machine as _};
 use std::time::Duration;

@@ -5,11 +5,12 @@
 use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, data, settings};
 use bytes::BytesMut;
 use http::StatusCode;
+use pico_core::agent::{ListenerId, Message, Options, TcpOptions};
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Address, Input};
 use pico_core::http2::server as http2;
 use pico_core::id::{ConnId, WorkerId};
-use pico_core::internal::agent::{InProcess, ListenerId, Message, Options, TcpOptions};
+use pico_core::internal::agent::InProcess;
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::rpc::{self, Word};
 use pico_core::{Machine as _, Seed};

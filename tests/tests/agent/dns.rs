@@ -2,10 +2,10 @@
 
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings};
 use pico_core::Reason;
+use pico_core::agent::{HealthCheck, HealthProbe, ListenerOptions, TcpOptions};
 use pico_core::event::Event;
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::ConnId;
-use pico_core::internal::agent::{HealthCheck, HealthProbe, ListenerOptions, TcpOptions};
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};
 use std::net::SocketAddr;

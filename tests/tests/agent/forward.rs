@@ -3,9 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
-use pico_core::agent::HostHeader;
+use pico_core::agent::{HostHeader, Message};
 use pico_core::host::{Host as _, Input};
-use pico_core::internal::agent::Message;
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};
 use pico_core::{Limits, Reason};

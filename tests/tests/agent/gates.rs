@@ -3,15 +3,15 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, settings};
-use pico_core::endpoints::PathPattern;
+use pico_core::agent::{ListenerId, Message, Options};
+use pico_core::endpoints::{Authentication, PathPattern, Rule};
 use pico_core::event::Event;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
-use pico_core::internal::agent::{HeaderRule, ListenerId, Message, Options, PrivateLink};
+use pico_core::internal::agent::{HeaderRule, PrivateLink};
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::internal::login::AllowList;
-use pico_core::internal::rules::{Authentication, Rule};
 use pico_core::note::Note;
 use pico_core::rpc::{self, Word};
 use pico_core::{Reason, Wall};

@@ -3,12 +3,11 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, data, settings};
+use pico_core::agent::{HealthCheck, HealthProbe, ListenerId, Message, Options};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, WorkerId};
-use pico_core::internal::agent::{
-    HeaderRule, HealthCheck, HealthProbe, ListenerId, Message, Options,
-};
+use pico_core::internal::agent::HeaderRule;
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
 use pico_core::rpc::Word;
 use std::time::Duration;

@@ -3,11 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, OK, Rig, SERVICE, answered, settings};
-use pico_core::agent::{HostHeader, Protocol};
+use pico_core::agent::{
+    HealthCheck, HealthProbe, HostHeader, ListenerId, Message, Options, Protocol,
+};
 use pico_core::event::{Event, HealthFailure};
 use pico_core::host::{Fault, Host as _, Input, Wire};
 use pico_core::id::ConnId;
-use pico_core::internal::agent::{HealthCheck, HealthProbe, ListenerId, Message, Options};
 use std::time::Duration;
 
 const INTERVAL: Duration = Duration::from_secs(2);

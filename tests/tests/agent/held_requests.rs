@@ -2,9 +2,9 @@
 
 use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
 use pico_core::Reason;
+use pico_core::agent::{ListenerId, Message};
 use pico_core::host::Input;
 use pico_core::id::StreamId;
-use pico_core::internal::agent::{ListenerId, Message};
 use pico_core::rpc::{Reset, Word};
 use std::time::Duration;
 

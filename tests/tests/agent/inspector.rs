@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use data_encoding::BASE64;
+use pico_core::agent::Message;
 use pico_core::id::WorkerId;
-use pico_core::internal::agent::Message;
 use pico_tests::inspector::{Inspector, captured};
 use serde_json::{Value, json};
 use std::time::Duration;

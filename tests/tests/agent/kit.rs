@@ -5,13 +5,12 @@
 #![allow(unreachable_pub, reason = "a module of tests has no outside")]
 
 use bytes::BytesMut;
-use pico_core::agent::{Server, Service};
+use pico_core::agent::{AgentMachine, ListenerOptions, Message, Options, Server, Service};
+use pico_core::endpoints::PasswordCheck;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, ConnId, StreamId};
-use pico_core::internal::agent::{Agent, ListenerOptions, Message, Options};
 use pico_core::internal::host::Recipient;
-use pico_core::internal::passwords::PasswordCheck;
 use pico_core::note::Note;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::{self, Word};
@@ -27,7 +26,7 @@ pub const SERVER: u16 = 8002;
 pub const SERVICE: u16 = 3000;
 
 pub struct Rig {
-    pub agent: Agent,
+    pub agent: AgentMachine,
     pub now: Instant,
     pub notes: Vec<Note>,
     pub dials: VecDeque<(ConnId, SocketAddr)>,
@@ -76,7 +75,8 @@ impl Rig {
 
     pub fn limited(settings: Options, seed: u64, limits: Limits) -> Self {
         let limits = Arc::new(limits);
-        let agent = Agent::new(Instant::ZERO, settings, Seed::from_u64(seed), limits).unwrap();
+        let agent =
+            AgentMachine::new(Instant::ZERO, settings, Seed::from_u64(seed), limits).unwrap();
         let mut rig = Self {
             agent,
             now: Instant::ZERO,

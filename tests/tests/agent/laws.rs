@@ -6,9 +6,9 @@
 use crate::agent::kit::{Node, Rig, SERVER, data, settings};
 use pico_core::Machine as _;
 use pico_core::Reason;
+use pico_core::agent::{PathPrefix, RouteOptions};
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
-use pico_core::internal::agent::{PathPrefix, RouteOptions};
 use pico_core::rpc::{self, Reset, Word};
 use proptest::prelude::*;
 use std::time::Duration;

@@ -1,12 +1,11 @@
 //! Adding and removing listeners while an agent runs.
 
 use crate::agent::kit::{Node, OK, Rig, SERVER, SERVICE, answered, settings};
-use pico_core::agent::{Service, SettingsError};
+use pico_core::agent::{ListenerId, ListenerOptions, Message, Service, SettingsError};
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
-use pico_core::internal::agent::{ListenerId, ListenerOptions, Message};
 use pico_core::note::Note;
 use pico_core::{Limits, Machine as _};
 use std::time::Duration;

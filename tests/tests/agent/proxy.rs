@@ -4,10 +4,9 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Rig, settings};
-use pico_core::agent::Proxy;
+use pico_core::agent::{Options, Proxy};
 use pico_core::host::{Fault, Input, Wire};
 use pico_core::id::ConnId;
-use pico_core::internal::agent::Options;
 use pico_core::note::{Note, ProxyError, Why};
 use std::time::Duration;
 

@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Rig, SERVER, SERVICE, settings};
+use pico_core::agent::BearerToken;
 use pico_core::host::{Fault, Input};
-use pico_core::internal::agent::Token;
 use pico_core::note::{Note, Why};
 use pico_core::rpc;
 use proptest::prelude::*;
@@ -16,7 +16,7 @@ const OK: &[u8] = b"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nhi";
 fn registration_request_has_the_path_prefix_endpoint_and_token() {
     let mut settings = settings(&["my-end"]);
     settings.server.prefix = "/below/".into();
-    settings.token = Some(Token("secret".into()));
+    settings.token = Some(BearerToken("secret".into()));
     let mut rig = Rig::new(settings);
     let conn = rig.dialed(SERVER);
     rig.connect(conn);

@@ -1,9 +1,11 @@
 //! The released `Agent`, `Settings` and `Letter`, which wrap the real state machine.
 
 use crate::agent::kit::settings;
-use pico_core::agent::{Agent, HostHeader, Letter, Listener, Protocol, Settings, Token};
+use pico_core::agent;
+use pico_core::agent::{
+    Agent, HostHeader, Letter, Listener, Message, Options, Protocol, Settings, Token,
+};
 use pico_core::host::{Action, Input, Wire};
-use pico_core::internal::agent::{self, Message, Options};
 use pico_core::{Instant, Machine as _, Seed};
 use std::sync::Arc;
 
@@ -45,6 +47,6 @@ fn an_agent_finishes_when_it_is_drained_or_has_no_listeners() {
 #[test]
 fn a_token_is_converted_and_stays_out_of_debug_output() {
     let message = Message::from(Letter::Token(Token("secret")));
-    assert_eq!(message, Message::Token(agent::Token("secret".into())));
+    assert_eq!(message, Message::Token(agent::BearerToken("secret".into())));
     assert!(!format!("{message:?}").contains("secret"));
 }

@@ -3,15 +3,14 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::agent::kit::{Node, Rig, SERVICE, answered, settings};
-use pico_core::agent::{HostHeader, Service};
+use pico_core::agent::{
+    HostHeader, ListenerId, ListenerOptions, Message, Options, PathPrefix, RouteOptions, Service,
+};
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule, PathPattern};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
-use pico_core::internal::agent::{
-    ListenerId, ListenerOptions, Message, Options, PathPrefix, RouteOptions,
-};
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
 use pico_core::note::Note;
 use pico_core::rpc::{self, Word};

@@ -2,10 +2,10 @@
 //! clients connect (`spec/shortcuts.md`).
 
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings, with_tunnels};
+use pico_core::agent::{ListenerId, Message, Options};
 use pico_core::event::Event;
 use pico_core::host::Host as _;
 use pico_core::id::Boot;
-use pico_core::internal::agent::{ListenerId, Message, Options};
 use pico_core::rpc::{Input, Reset, Word};
 use pico_core::server::status::ShortcutKind;
 use pico_core::{Reason, host};

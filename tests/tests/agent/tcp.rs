@@ -6,14 +6,13 @@ mod resumption;
 
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, data, settings, up};
 use pico_core::Reason;
+use pico_core::agent::{HealthCheck, HealthProbe, ListenerId, Message, Options, TcpOptions};
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};
 use pico_core::event::Event;
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
-use pico_core::internal::agent::{
-    HealthCheck, HealthProbe, ListenerId, Message, Options, ProxyProtocol, TcpOptions,
-};
+use pico_core::internal::agent::ProxyProtocol;
 use pico_core::internal::proxy_protocol::encode_v2;
 use pico_core::note::Note;
 use pico_core::rpc::{Reset, Word};

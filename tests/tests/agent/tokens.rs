@@ -5,15 +5,15 @@
 use crate::agent::kit::{Rig, SERVER, settings};
 use pico_core::Machine as _;
 use pico_core::Reason;
+use pico_core::agent::{BearerToken, Message};
 use pico_core::host::Input;
-use pico_core::internal::agent::{Message, Token};
 use pico_core::note::{Note, Why};
 use pico_core::tunnel;
 
 /// Creates an agent for `endpoints` whose token can be replaced at run time.
 fn rig(endpoints: &[&str]) -> Rig {
     let mut settings = settings(endpoints);
-    settings.token = Some(Token("old".into()));
+    settings.token = Some(BearerToken("old".into()));
     settings.fresh_tokens = true;
     Rig::new(settings)
 }
@@ -28,7 +28,7 @@ fn refusal() -> String {
 }
 
 fn take(rig: &mut Rig, token: &str) {
-    rig.input(Input::Letter(Message::Token(Token(token.into()))));
+    rig.input(Input::Letter(Message::Token(BearerToken(token.into()))));
 }
 
 /// Completes the next dial to the server, and returns the token that the agent presents.

@@ -1,8 +1,8 @@
 //! Shows and replays arbitrary requests in the inspector, and sends arbitrary bytes to its port.
 
 use crate::inspector::{Inspector, captured};
+use pico_core::agent::Message;
 use pico_core::head::valid_value;
-use pico_core::internal::agent::Message;
 use pico_sim::choices::Choices;
 use serde_json::json;
 

@@ -61,6 +61,7 @@ mod signals;
 mod silent_tunnels;
 mod slow_peers;
 mod stale_routes;
+mod std_net;
 mod stored;
 mod stream;
 mod tcp;

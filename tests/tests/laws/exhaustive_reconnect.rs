@@ -2,10 +2,9 @@
 //! between an agent and its server.
 
 use bytes::BytesMut;
-use pico_core::agent::{self, Service};
+use pico_core::agent::{self, AgentMachine, ListenerOptions, Message, Options, Service};
 use pico_core::host::{Action, Fault, Host as _, Input, Port};
 use pico_core::id::ConnId;
-use pico_core::internal::agent::{Agent, ListenerOptions, Message, Options};
 use pico_core::note::Note;
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
@@ -50,7 +49,7 @@ struct Link {
 
 struct World {
     now: Instant,
-    agent: Agent,
+    agent: AgentMachine,
     server: Server,
     limits: Arc<Limits>,
     /// The agent's open connections.
@@ -74,7 +73,7 @@ impl World {
         );
         let server = agent::Server { host: "10.0.0.1".into(), port: 8002, prefix: String::new() };
         let settings = Options::new(server, Identity::default(), vec![listener]);
-        let agent = Agent::new(now, settings, Seed::from_u64(3), Arc::clone(&limits));
+        let agent = AgentMachine::new(now, settings, Seed::from_u64(3), Arc::clone(&limits));
         Self {
             now,
             agent: agent.expect("valid settings"),

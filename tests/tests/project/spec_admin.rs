@@ -7,7 +7,8 @@ use pico_core::auth::Grant;
 use pico_core::host::{self, Port};
 use pico_core::id::Boot;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
-use pico_core::internal::server::{Message, ToNode, ToWorker};
+use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::node::Message;
 use pico_core::note::TlsError;
 use pico_core::server::Settings;
 use pico_core::{Machine as _, Wall};
@@ -299,10 +300,8 @@ fn management_requests_and_responses_match_the_openapi_schemas() {
     let rig = Rig::with(1, Settings { tokens: vec![Port::Admin], ..Settings::default() });
     let mut rig = rig
         .reconfigured(|config| {
-            config.public_ports = Some(pico_core::internal::server::PortRange::new(
-                Some([127, 0, 0, 1].into()),
-                9..=9,
-            ));
+            config.public_ports =
+                Some(pico_core::node::PortRange::new(Some([127, 0, 0, 1].into()), 9..=9));
         })
         .with_details()
         .reconfigured(|node| node.management = true);

@@ -4,7 +4,8 @@ use crate::server::kit::{Agent, Rig};
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::CertificateUpdate;
 use pico_core::internal::challenges::HttpChallenges;
-use pico_core::internal::server::{Message, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::Message;
 use pico_core::server::Settings;
 
 fn request(host: &str, token: &str) -> String {

@@ -8,7 +8,8 @@ use crate::server::usage::{cluster, deliver, serve_on};
 use pico_core::Wall;
 use pico_core::host::Address;
 use pico_core::internal::records::{Kind, NEVER, Record, VALUE_MAX};
-use pico_core::internal::server::{Message, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::Message;
 use serde_json::{Value, json};
 use std::sync::Arc;
 

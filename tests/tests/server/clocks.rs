@@ -7,7 +7,7 @@ use crate::server::mesh::Mesh;
 use pico_core::event::Event;
 use pico_core::host::Host as _;
 use pico_core::internal::history::{Options, WebhookOptions};
-use pico_core::internal::server::ToDriver;
+use pico_core::node::DriverRequest;
 use std::time::Duration;
 
 const DAY: i64 = 86_400;
@@ -100,7 +100,7 @@ fn webhooks_are_signed_with_the_time_of_the_majority() {
         mesh.nodes[0].lose(agent.at);
         mesh.pass(40);
         let found = mesh.nodes[0].sent_to_driver.iter().find_map(|message| {
-            if let ToDriver::Webhook(it) = message { Some(it.clock_correction) } else { None }
+            if let DriverRequest::Webhook(it) = message { Some(it.clock_correction) } else { None }
         });
         assert_near(found.unwrap(), correction);
     }

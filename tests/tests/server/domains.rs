@@ -9,9 +9,9 @@ use pico_core::auth::Grant;
 use pico_core::host::{Address, Port};
 use pico_core::internal::admin::Caller;
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
-use pico_core::internal::domains::{Answer, Lookup};
-use pico_core::internal::server::{Message, ToDriver, ToNode};
+use pico_core::internal::server::ToNode;
 use pico_core::internal::{Principal, Role};
+use pico_core::node::{DomainLookup, DomainRecords, DriverRequest, Message};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use serde_json::{Value, json};
@@ -55,14 +55,14 @@ pub(crate) fn call_as(rig: &mut Rig, tenant: &str, line: &str, body: &str) -> (u
     result
 }
 
-pub(crate) fn lookups(rig: &mut Rig) -> Vec<Lookup> {
-    let all = rig.sent_to_driver.extract_if(.., |it| matches!(it, ToDriver::LookUpDomain(_)));
-    all.filter_map(|it| if let ToDriver::LookUpDomain(it) = it { Some(*it) } else { None })
+pub(crate) fn lookups(rig: &mut Rig) -> Vec<DomainLookup> {
+    let all = rig.sent_to_driver.extract_if(.., |it| matches!(it, DriverRequest::LookUpDomain(_)));
+    all.filter_map(|it| if let DriverRequest::LookUpDomain(it) = it { Some(*it) } else { None })
         .collect()
 }
 
 /// Answers the lookups that have started, and returns their number.
-pub(crate) fn resolve(rig: &mut Rig, answer: &Answer) -> usize {
+pub(crate) fn resolve(rig: &mut Rig, answer: &DomainRecords) -> usize {
     let all = lookups(rig);
     for lookup in &all {
         let message = ToNode::DomainLookedUp(lookup.id, answer.clone().into());
@@ -72,13 +72,23 @@ pub(crate) fn resolve(rig: &mut Rig, answer: &Answer) -> usize {
 }
 
 /// Returns an answer with this address. The cluster has the address 1.
-fn address(last: u8) -> Answer {
-    let [addresses, cluster] = [last, 1].map(|last| vec![[192, 0, 2, last].into()]);
-    Answer { addresses, cluster, ..Answer::default() }
+fn address(last: u8) -> DomainRecords {
+    let mut records = DomainRecords::default();
+    records.addresses.push([192, 0, 2, last].into());
+    records.cluster.push([192, 0, 2, 1].into());
+    records
 }
 
-pub(crate) fn alias(target: &str) -> Answer {
-    Answer { alias: Some(target.into()), ..address(1) }
+pub(crate) fn alias(target: &str) -> DomainRecords {
+    let mut records = address(1);
+    records.alias = Some(target.into());
+    records
+}
+
+pub(crate) fn failed_lookup() -> DomainRecords {
+    let mut records = DomainRecords::default();
+    records.has_failed = true;
+    records
 }
 
 fn routed(rig: &Rig) -> &str {
@@ -114,7 +124,11 @@ fn operators_domain_routes_at_once_and_names_its_missing_record() {
 #[test]
 fn claim_is_proved_only_by_a_record_that_names_an_endpoint_of_its_tenant() {
     let rig = &mut public_node(0);
-    let text = |text: &str| Answer { texts: vec![text.into()], ..Answer::default() };
+    let text = |text: &str| {
+        let mut records = DomainRecords::default();
+        records.texts.push(text.into());
+        records
+    };
     for (answer, expected) in [
         (alias("ACME-web.pico.test"), "acme-api"),
         (address(1), ""),
@@ -200,7 +214,7 @@ fn claims_are_limited_delay_no_other_tenant_and_vanish_with_their_own() {
         let (status, _) = call_as(rig, "acme", &format!("PUT /domains/n{number}.org"), &to("acme"));
         assert_eq!(status, if number < 100 { 201 } else { 409 });
     }
-    let answered = std::iter::repeat_with(|| resolve(rig, &Answer::default()));
+    let answered = std::iter::repeat_with(|| resolve(rig, &DomainRecords::default()));
     assert_eq!(answered.take_while(|count| *count > 0).sum::<usize>(), 20);
     rig.pass(Duration::from_secs(1));
     assert_eq!(lookups(rig).len(), 2);
@@ -242,8 +256,8 @@ fn certificate_is_wanted_from_when_dns_leads_to_the_cluster_until_the_deletion()
     for (answer, status, wanted) in [
         (address(2), "pending", 0),
         (address(1), "pending", 1),
-        (Answer { has_failed: true, ..Answer::default() }, "pending", 1),
-        (Answer::default(), "failed", 1),
+        (failed_lookup(), "pending", 1),
+        (DomainRecords::default(), "failed", 1),
         (address(1), "pending", 1),
     ] {
         ok(&mut site.rig, PUT, &to("web"));

@@ -10,7 +10,8 @@ use pico_core::Reason;
 use pico_core::head::ResponseHead;
 use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
-use pico_core::internal::server::{ErrorPage, Message, ToNode};
+use pico_core::internal::server::{ErrorPage, ToNode};
+use pico_core::node::Message;
 use pico_core::rpc::{Reset, Word};
 use std::time::Duration;
 

@@ -13,7 +13,8 @@ use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{Member, NodeId, Pace, State};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
 use pico_core::id::{AskId, Boot, ConnId, WorkerId};
-use pico_core::internal::server::{Message, Node, NodeConfig, ToNode, ToWorker};
+use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::note::{Gone, Missing, Note};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed};
@@ -24,7 +25,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// A node's control plane, with a record of its actions.
 struct Rig {
-    node: Node,
+    node: ControlPlane,
     now: Instant,
     /// Pending DNS lookups, each with its start time.
     asked: Vec<(Instant, AskId, String)>,
@@ -45,7 +46,7 @@ impl Rig {
         let settings = Settings { boot: Boot(1), ..Settings::default() };
         let mut config = NodeConfig::from(settings);
         config.membership = Some(membership);
-        let node = Node::new(now, &config, &Seed::from_u64(1));
+        let node = ControlPlane::new(now, &config, &Seed::from_u64(1));
         let mut rig = Self {
             node,
             now,
@@ -289,7 +290,7 @@ fn failed_join_shuts_the_node_down_only_if_abort_is_set() {
 fn node_that_drains_while_joining_never_reports_ready() {
     let mut rig = Rig::new(&["name"], false);
     rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
-    rig.node.handle(rig.now, Input::Letter(Message::Node(ToNode::Drain)));
+    rig.node.handle(rig.now, Input::Letter(Message::drain()));
     rig.pass(Pace::default().catch_up);
     let ready = |note: &Note| matches!(note, Note::Joined { .. });
     assert!(!rig.notes.iter().any(|(_, note)| ready(note)), "{:?}", rig.notes);

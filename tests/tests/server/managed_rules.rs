@@ -6,7 +6,8 @@ use crate::server::kit::{Agent, At, Rig};
 use crate::server::management_kit::{node, ok};
 use crate::server::snapshot::rules;
 use pico_core::host::{Address, ConnectionInfo, Input, Port};
-use pico_core::internal::server::{Message, ToNode, ToWorker};
+use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::node::Message;
 use std::sync::Arc;
 
 const CLOSED: &str = r#"{"networks": ["10.0.0.0/8"]}"#;

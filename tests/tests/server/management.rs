@@ -11,7 +11,8 @@ use crate::server::mesh::Mesh;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::records::Kind;
-use pico_core::internal::server::{Message, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::Message;
 use serde_json::{Value, json};
 
 /// Creates a tenant with a rule and a credential, and returns the credential's path.

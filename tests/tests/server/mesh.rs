@@ -8,7 +8,7 @@ use bytes::BytesMut;
 use pico_core::auth::Grant;
 use pico_core::gossip::wire::{Envelope, Message};
 use pico_core::host::{Fault, Input, Port};
-use pico_core::internal::server::NodeConfig;
+use pico_core::node::NodeConfig;
 use pico_core::server::Settings;
 use pico_core::{Instant, Machine as _, Wall};
 use serde_json::Value;

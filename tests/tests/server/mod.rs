@@ -67,6 +67,7 @@ mod tokens;
 mod traffic;
 mod uploads;
 mod usage;
+mod verifier;
 mod ways_in;
 mod webhook;
 mod wildcards;

@@ -4,7 +4,8 @@ use crate::server::kit::gossip_settings;
 use core::time::Duration;
 use pico_core::host::{Action, Input};
 use pico_core::id::{Boot, ConnIds, Side, WorkerId};
-use pico_core::internal::server::{Message, Node, NodeConfig, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::note::{Gone, Note};
 use pico_core::routing::{Change, Place, Upstream};
 use pico_core::server::{Membership, Settings};
@@ -13,11 +14,11 @@ use pico_sim::case::{Case, Fault, Load, Shape, Span, Traffic};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
 
-fn drain(node: &mut Node) -> Vec<Action<Message>> {
+fn drain(node: &mut ControlPlane) -> Vec<Action<Message>> {
     std::iter::from_fn(|| node.poll()).collect()
 }
 
-fn tell(node: &mut Node, letter: Message) -> Vec<Action<Message>> {
+fn tell(node: &mut ControlPlane, letter: Message) -> Vec<Action<Message>> {
     node.handle(Instant::ZERO, Input::Letter(letter));
     drain(node)
 }
@@ -31,9 +32,9 @@ fn a_tunnel() -> Message {
 
 #[test]
 fn node_emits_no_actions_after_shutdown() {
-    let mut node = Node::new(Instant::ZERO, &NodeConfig::minimal(), &Seed::from_u64(1));
+    let mut node = ControlPlane::new(Instant::ZERO, &NodeConfig::minimal(), &Seed::from_u64(1));
     drain(&mut node);
-    tell(&mut node, Message::Node(ToNode::Drain));
+    tell(&mut node, Message::drain());
     tell(&mut node, Message::Node(ToNode::Idle(WorkerId(0))));
     // A route change that is still unpublished at shutdown must not be published after `Done`.
     node.handle(Instant::ZERO, Input::Letter(a_tunnel()));
@@ -52,7 +53,7 @@ fn tick_leaves_no_expired_deadline() {
     let mut now = Instant::ZERO;
     let mut config = NodeConfig::from(settings);
     config.membership = Some(membership);
-    let mut node = Node::new(now, &config, &Seed::from_u64(1));
+    let mut node = ControlPlane::new(now, &config, &Seed::from_u64(1));
     for _ in 0..100 {
         node.tick(now);
         let due = node.deadline().expect("a deadline for the next DNS lookup");

@@ -2,11 +2,11 @@
 
 use crate::server::kit::{Agent, At, Rig};
 use pico_core::auth::{EndpointPattern, Grant};
-use pico_core::endpoints::{EndpointRule, EndpointRules};
+use pico_core::endpoints::{EndpointRule, EndpointRules, PasswordCheck};
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnIds, Side, WorkerId};
-use pico_core::internal::passwords::PasswordCheck;
-use pico_core::internal::server::{Message, ToNode, ToWorker};
+use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::node::Message;
 use pico_core::routing::Hosts;
 use pico_core::server::{self, Settings};
 use pico_core::{Instant, Machine as _, Seed};

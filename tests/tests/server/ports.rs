@@ -9,7 +9,7 @@ use crate::server::management_kit::{
 };
 use pico_core::event::Event;
 use pico_core::host::{Host as _, Port};
-use pico_core::internal::server::PortRange;
+use pico_core::node::PortRange;
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use serde_json::{Value, json};

@@ -1,6 +1,6 @@
 //! A node with more than its share of tunnels asks some agents to move to other nodes.
 
-use pico_core::internal::server::Node;
+use pico_core::node::ControlPlane;
 use pico_core::note::Note;
 use pico_sim::case::{Case, Role};
 use pico_sim::kernel::Trace;
@@ -19,7 +19,7 @@ fn held(run: &Run) -> Vec<usize> {
     let mut nodes: Vec<_> = nodes.collect();
     nodes.sort_by_key(|instance| instance.member);
     let count = |machine| {
-        let routes = run.world.host::<Node>(machine).routes();
+        let routes = run.world.host::<ControlPlane>(machine).routes();
         let upstreams = routes.iter().flat_map(|(_, upstreams)| upstreams);
         upstreams.filter(|upstream| !upstream.place.is_remote()).count()
     };

@@ -3,9 +3,10 @@
 
 use pico_core::id::Boot;
 use pico_core::internal::records::{
-    Action, Batch, Input, KEY_MAX, Kind, Machine, NEVER, Options, Page, Record, Request, Summary,
+    Action, Input, KEY_MAX, Kind, Machine, NEVER, Options, Page, Record, Request, Summary,
     VALUE_MAX, WriteError,
 };
+use pico_core::node::RecordBatch;
 use pico_core::{Dice, Instant, Machine as _, Seed, Wall};
 use pico_sim::table;
 use std::collections::{BTreeMap, VecDeque};
@@ -262,12 +263,12 @@ fn a_failed_write_is_reported_and_retried_with_all_records() {
     assert_eq!(storage_actions(&mut node), []);
     let through = node.put(KIND, b"a", b"", NEVER).unwrap();
     let all: Vec<Record> = node.iter(KIND).cloned().collect();
-    assert_eq!(storage_actions(&mut node), [Action::Store(Batch::Append(all[1..].to_vec()))]);
+    assert_eq!(storage_actions(&mut node), [Action::Store(RecordBatch::append(all[1..].to_vec()))]);
     node.handle(Instant::ZERO, Input::Stored(false));
     assert_eq!(storage_actions(&mut node), [Action::Stored { through, success: false }]);
     let retry = node.deadline().unwrap();
     node.tick(retry);
-    assert_eq!(storage_actions(&mut node), [Action::Store(Batch::Replace(all))]);
+    assert_eq!(storage_actions(&mut node), [Action::Store(RecordBatch::replace(all))]);
     node.handle(retry, Input::Stored(true));
     assert_eq!(storage_actions(&mut node), [Action::Stored { through, success: true }]);
     assert_eq!((node.deadline(), node.final_batch()), (None, None));
@@ -281,7 +282,8 @@ fn storage_is_compacted_when_most_of_it_is_obsolete() {
     for _ in 0..100 {
         node.put(KIND, b"a", &vec![0; VALUE_MAX], NEVER).unwrap();
         let last = storage_actions(&mut node).pop();
-        compactions += usize::from(matches!(last, Some(Action::Store(Batch::Replace(_)))));
+        compactions +=
+            usize::from(matches!(last, Some(Action::Store(batch)) if batch.replaces_all()));
         node.handle(Instant::ZERO, Input::Stored(true));
     }
     assert_eq!(compactions, 5);

@@ -15,8 +15,8 @@ use pico_core::id::{Boot, ConnId, WorkerId};
 use pico_core::internal::admin::Response;
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::Enforced;
-use pico_core::internal::server::{Message, Node, NodeConfig, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{Enforced, ToNode, ToVerifier, ToWorker};
+use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed, Wall};
 use std::collections::BTreeMap;
@@ -26,7 +26,7 @@ use std::time::Duration;
 /// Nodes on a network without delay. A node's number is its port and its instance ID.
 #[derive(Default)]
 struct Net {
-    nodes: BTreeMap<u16, Node>,
+    nodes: BTreeMap<u16, ControlPlane>,
     /// A node that runs only gossip, like the versions that predate records. Its number is `OLD`.
     old: Option<gossip::Machine>,
     elapsed: Duration,
@@ -81,7 +81,7 @@ impl Net {
         let mut config = NodeConfig::from(settings);
         config.membership = Some(membership);
         config.management = management;
-        self.nodes.insert(node, Node::new(self.now(), &config, &rng));
+        self.nodes.insert(node, ControlPlane::new(self.now(), &config, &rng));
     }
 
     fn handle(&mut self, node: u16, input: Input<Message>) {

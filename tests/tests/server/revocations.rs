@@ -8,7 +8,8 @@ use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{AskId, WorkerId};
 use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
-use pico_core::internal::server::{Message, Node, NodeConfig, ToNode, ToVerifier, ToWorker};
+use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
+use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::server::status::{Inquiry, Query};
 use pico_core::server::{self, Letter, Settings};
 use pico_core::{Instant, Machine as _, Wall};
@@ -43,7 +44,7 @@ pub(crate) fn settings(tokens: &[Port]) -> Settings {
 }
 
 /// Passes an input to a node, and returns the messages that the node sends.
-fn feed(node: &mut Node, input: Input<Message>) -> Vec<Message> {
+fn feed(node: &mut ControlPlane, input: Input<Message>) -> Vec<Message> {
     node.handle(Instant::ZERO, input);
     let letter =
         |action| if let Action::Letter { letter, .. } = action { Some(letter) } else { None };
@@ -58,9 +59,9 @@ fn changes(messages: &[Message]) -> Vec<Change> {
     updates.flatten().collect()
 }
 
-fn control_plane(tokens: &[Port]) -> Node {
+fn control_plane(tokens: &[Port]) -> ControlPlane {
     let config = NodeConfig::from(settings(tokens));
-    Node::new(Instant::ZERO, &config, &pico_core::Seed::from_u64(1))
+    ControlPlane::new(Instant::ZERO, &config, &pico_core::Seed::from_u64(1))
 }
 
 #[test]

@@ -5,7 +5,8 @@
 use crate::server::kit::{Agent, Rig};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
-use pico_core::internal::server::{Message, ToWorker};
+use pico_core::internal::server::ToWorker;
+use pico_core::node::Message;
 use pico_core::rpc;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";

@@ -3,13 +3,14 @@
 
 use crate::server::kit::Rig;
 use crate::server::revocations::{response, send, settings};
+use pico_core::endpoints::{Rule, Rules};
 use pico_core::host::{Address, Port};
 use pico_core::internal::acme::{self, Input, Manager, Method};
 use pico_core::internal::certificates::{
     AcmeClient, Action, CertificateUpdate, Names, Row, ToAcme,
 };
-use pico_core::internal::rules::{Rule, Rules};
-use pico_core::internal::server::{Message, ToDriver, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{DriverRequest, Message};
 use pico_core::routing::Hosts;
 use pico_core::{Seed, Wall};
 use pico_sim::acme::FakeCrypto;
@@ -68,9 +69,10 @@ impl Site {
 
     /// Delivers the control plane's messages that `is_due` selects.
     fn deliver(&mut self, is_due: impl Fn(&ToAcme) -> bool) {
-        let due = |it: &mut ToDriver| matches!(it, ToDriver::Acme(message) if is_due(message));
+        let due =
+            |it: &mut DriverRequest| matches!(it, DriverRequest::Acme(message) if is_due(message));
         for message in self.rig.sent_to_driver.extract_if(.., due) {
-            let ToDriver::Acme(message) = message else { unreachable!() };
+            let DriverRequest::Acme(message) = message else { unreachable!() };
             self.client.receive(self.rig.now, message);
         }
         self.client.tick(self.rig.now);
@@ -78,7 +80,7 @@ impl Site {
 
     pub(crate) fn settle(&mut self) {
         self.poll();
-        while self.rig.sent_to_driver.iter().any(|it| matches!(it, ToDriver::Acme(_))) {
+        while self.rig.sent_to_driver.iter().any(|it| matches!(it, DriverRequest::Acme(_))) {
             self.deliver(|_| true);
             self.poll();
         }
@@ -97,7 +99,8 @@ pub(crate) fn rules(terminated: &[&str], passed_through: &[&str]) -> Arc<Rules> 
             hosts.add(name, &endpoint.parse().unwrap()).unwrap();
         }
     }
-    let db = Rule { passthrough: true, ..rule("db", ANN).into() };
+    let mut db = Rule::from(rule("db", ANN));
+    db.passthrough = true;
     Arc::new(Rules::new(vec![rule("web", ANN).into(), db], hosts))
 }
 
@@ -107,7 +110,7 @@ fn new_rules_reach_the_preface_and_the_acme_client_in_one_snapshot() {
     site.rig.sent_to_driver.clear();
     let new = rules(&["shop.example.org"], &[]);
     site.send(ToNode::Rules(Arc::clone(&new)));
-    let [ToDriver::Preface(preface), ToDriver::Acme(ToAcme::Snapshot(acme))] =
+    let [DriverRequest::PassthroughRules(preface), DriverRequest::Acme(ToAcme::Snapshot(acme))] =
         &site.rig.sent_to_driver[..]
     else {
         panic!("{:?}", site.rig.sent_to_driver)
@@ -173,7 +176,8 @@ fn flush_reports_the_result_of_the_write_to_disk() {
         site.send(ToNode::Certificates(CertificateUpdate::Flush(id)));
         assert!(site.rig.sent_to_driver.is_empty());
         site.send(ToNode::Stored(success));
-        let [ToDriver::Acme(ToAcme::Flushed(found, result))] = site.rig.sent_to_driver[..] else {
+        let [DriverRequest::Acme(ToAcme::Flushed(found, result))] = site.rig.sent_to_driver[..]
+        else {
             panic!("{:?}", site.rig.sent_to_driver)
         };
         assert_eq!((found, result), (id, success));

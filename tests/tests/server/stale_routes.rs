@@ -4,7 +4,8 @@ use crate::server::kit::words::{GET, POST, status};
 use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::Reason;
 use pico_core::host::Input;
-use pico_core::internal::server::{Message, ToNode, ToWorker};
+use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::node::Message;
 use pico_core::rpc::{Reset, Word};
 use std::time::Duration;
 

@@ -14,8 +14,9 @@ use pico_core::Machine as _;
 use pico_core::gossip::{Key, Ring};
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::internal::management::Totals;
-use pico_core::internal::records::{Batch, Kind};
-use pico_core::internal::server::{Message, ToNode};
+use pico_core::internal::records::Kind;
+use pico_core::internal::server::ToNode;
+use pico_core::node::Message;
 use pico_core::server::Settings;
 use serde_json::json;
 use std::time::Duration;
@@ -162,7 +163,7 @@ fn graceful_stop_stores_the_last_request() {
     rig.drain();
     rig.pass(DELAY);
     let mut next = node(1);
-    let stored = rig.batches.drain(..).flat_map(|(Batch::Append(all) | Batch::Replace(all))| all);
+    let stored = rig.batches.drain(..).flat_map(|batch| batch.records().to_vec());
     next.write_to(Address::Node, Message::Node(ToNode::Restore(stored.collect())));
     assert_eq!(next.node.usage("a"), served(1));
 }

@@ -2,13 +2,13 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::cluster_queries::settings;
-use crate::server::domains::{alias, call_as, lookups, resolve, to};
+use crate::server::domains::{alias, call_as, failed_lookup, lookups, resolve, to};
 use crate::server::kit::Rig;
 use crate::server::management_kit::{call, managed, ok};
 use pico_core::host::{Address, Port};
 use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
-use pico_core::internal::domains::Answer;
-use pico_core::internal::server::{Message, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{DomainRecords, Message};
 use pico_core::routing::PublicUrl;
 use pico_core::server::Settings;
 use serde_json::{Value, json};
@@ -29,8 +29,10 @@ fn node(has_responder: bool) -> Rig {
     rig
 }
 
-fn dns(endpoint: &str, challenge: &str) -> Answer {
-    Answer { challenge: Some(challenge.into()), ..alias(&format!("{endpoint}.pico.example.org")) }
+fn dns(endpoint: &str, challenge: &str) -> DomainRecords {
+    let mut records = alias(&format!("{endpoint}.pico.example.org"));
+    records.challenge = Some(challenge.into());
+    records
 }
 
 /// Returns whether a request for `host` goes to `endpoint`, by means of a rule that refuses it.
@@ -111,7 +113,7 @@ fn certificate_is_wanted_once_both_records_exist() {
     for (answer, status, names, is_wanted) in [
         (dns("acme", "acme.pico.example.org"), "pending", &challenge[..], false),
         (dns("acme", TARGET), "active", &[], true),
-        (Answer { has_failed: true, ..Answer::default() }, "active", &[], true),
+        (failed_lookup(), "active", &[], true),
         (alias("acme.pico.example.org"), "failed", &challenge, true),
     ] {
         ok(rig, PUT, &to("acme"));

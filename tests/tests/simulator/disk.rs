@@ -1,7 +1,8 @@
 //! The shell's state directory on the simulated disk.
 
 use pico_core::Seed;
-use pico_core::internal::records::{Batch, Kind, NEVER, Record};
+use pico_core::internal::records::{Kind, NEVER, Record};
+use pico_core::node::RecordBatch;
 use pico_sim::case::DiskFault;
 use pico_sim::disk::Disk;
 use pico_sim::draw::Draw as _;
@@ -27,9 +28,9 @@ fn durable_records_survive_any_sequence_of_faults_crashes_and_power_losses() {
             ]));
             let is_rewritten = has_failed || dice.chance(1, 3);
             let batch = if is_rewritten {
-                Batch::Replace(records.clone())
+                RecordBatch::replace(records.clone())
             } else {
-                Batch::Append(vec![record])
+                RecordBatch::append(vec![record])
             };
             has_failed = dir.write(&batch).is_err();
             if dice.chance(2, 3) {

@@ -4,10 +4,9 @@
 
 mod resumption;
 
-use pico_core::agent::Proxy;
+use pico_core::agent::{BearerToken, Proxy};
 use pico_core::host::{Action, Fault, Host as _, Input, Port, Wire};
 use pico_core::id::{ConnId, ConnIds, Side};
-use pico_core::internal::agent::Token;
 use pico_core::internal::forward::{Failure, Forwarder, Message, Options, Report};
 use pico_core::internal::host::ATTEMPT_DELAY;
 use pico_core::note::ProxyError;
@@ -305,9 +304,9 @@ fn a_proxy_is_dialed_instead_of_the_server_and_its_refusal_is_final() {
 
 #[test]
 fn new_connections_present_the_latest_valid_token() {
-    let mut rig = Rig::new(Options { token: Some(Token("old".into())), ..options() });
+    let mut rig = Rig::new(Options { token: Some(BearerToken("old".into())), ..options() });
     for token in ["new", "bad\r\nx: y"] {
-        rig.input(Input::Letter(Message::Token(Token(token.into()))));
+        rig.input(Input::Letter(Message::Token(BearerToken(token.into()))));
         let (_, node) = (rig.accept("pico.example.com"), rig.connect(1));
         assert!(rig.upgrade(node).contains("\r\nAuthorization: Bearer new\r\n"));
     }

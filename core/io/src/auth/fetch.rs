@@ -9,7 +9,8 @@ use crate::parse::secret::read_secret_line;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
 use http::Method;
-use pico_core::internal::server::{Message, ToVerifier};
+use pico_core::internal::server::ToVerifier;
+use pico_core::node::Message;
 use serde_json::Value;
 use std::sync::Arc;
 

@@ -5,7 +5,7 @@ use super::policy::{Refusal, date};
 use aws_lc_rs::digest::{SHA256, digest};
 use data_encoding::HEXLOWER;
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::TokenClaims;
+use pico_core::node::TokenClaims;
 use serde_json::Value;
 
 /// Checks that neither the token nor its subject is revoked. `id` is the result of [`token_id`].

@@ -6,15 +6,14 @@ use super::{AuthPort, Fetch};
 use crate::log;
 use crate::parse::invite;
 use pico_core::auth::{RevokedName, Token};
-use pico_core::host::{Action, App, Event, Input, Io, Port, Raw};
+use pico_core::host::{App, Event, Input, Io, Port, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::Principal;
 use pico_core::internal::history::Cause;
 use pico_core::internal::management::is_credential;
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{
-    Message, ToNode, ToVerifier, TokenCheck, Verifier as CoreVerifier,
-};
+use pico_core::internal::server::{ToNode, ToVerifier};
+use pico_core::node::{Message, TokenCheck, Verifier as CoreVerifier};
 use pico_core::throttle::Throttle;
 use pico_core::{Instant, Machine as _};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};

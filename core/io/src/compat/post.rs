@@ -3,7 +3,8 @@
 use crate::driver::mail::{Forward, Post};
 use crate::run::server::Plan;
 use pico_core::host::Address;
-use pico_core::internal::server::{Message, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::Message;
 use pico_core::server::Letter;
 
 impl Plan {

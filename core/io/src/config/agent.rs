@@ -44,9 +44,11 @@ use crate::transport::proxy::{ProxyChoice, ProxyUrl};
 use crate::transport::tls::{ClientTls, SuppliedTls};
 use crate::transport::wire::DialProfile;
 use pico_core::Limits;
-use pico_core::agent::{HostHeader, Listener, Server, Settings, service_name};
+use pico_core::agent::{
+    HealthCheck, HostHeader, Listener, Options, Server, Settings, service_name,
+};
 use pico_core::endpoints::Users;
-use pico_core::internal::agent::{HeaderRules, HealthCheck, Options};
+use pico_core::internal::agent::HeaderRules;
 use pico_core::internal::login::AllowList;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::Identity;

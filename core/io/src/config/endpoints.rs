@@ -11,10 +11,9 @@ use crate::parse::text::read_reloadable;
 use crate::sys::reload::{Change, Reloaded};
 use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
+use pico_core::endpoints::{Authentication, Rule, Rules};
 use pico_core::internal::index::PatternIndex;
-use pico_core::internal::rules::{
-    AccessMode, Authentication, Invalid, KEYS, Key, NetworkSet, Rule, RuleKeys, Rules, clean,
-};
+use pico_core::internal::rules::{AccessMode, Invalid, KEYS, Key, NetworkSet, RuleKeys, clean};
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_saphyr::Spanned;
@@ -245,7 +244,8 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             flaws.add(line, why);
         }
         let denylist = value.0.remove(DENY_FILE);
-        let Some((rule, users)) = value.read(file, endpoint, requires_tokens, &mut flaws) else {
+        let Some((mut rule, users)) = value.read(file, endpoint, requires_tokens, &mut flaws)
+        else {
             continue;
         };
         if !is_ban {
@@ -259,7 +259,8 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
             }
             parse_each(DENY_FILE, given, &mut flaws, |named| parsed.add_denylist(file, named));
         }
-        parsed.rules.push(Rule { is_ban, ..rule });
+        rule.is_ban = is_ban;
+        parsed.rules.push(rule);
     }
     parsed.warnings = flaws.warnings(file);
     flaws.into_result(file).map(|()| parsed)

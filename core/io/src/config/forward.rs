@@ -15,10 +15,9 @@ use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
 use crate::transport::tls::{ClientTls, Profile, SuppliedTls};
 use crate::transport::wire::{ConnectRequest, DialProfile};
 use pico_core::Limits;
-use pico_core::agent::{Proxy, Server};
+use pico_core::agent::{BearerToken, Proxy, Server};
 use pico_core::head::valid_target;
 use pico_core::host::Wire;
-use pico_core::internal::agent::Token;
 use pico_core::internal::forward::Options;
 use pico_core::internal::resume::Budget;
 use pico_core::routing::EndpointId;
@@ -116,7 +115,7 @@ impl Forward {
             server: self.server.clone(),
             wire: if self.secure { PROFILE } else { Wire::Plain },
             proxy,
-            token: self.token.clone().map(Token),
+            token: self.token.clone().map(BearerToken),
             grace: self.grace,
             budget: self.budget.clone(),
         }

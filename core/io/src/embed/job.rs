@@ -13,7 +13,8 @@ use crate::log;
 use crate::run::agent::Plan;
 use crate::sys::platform::Platform;
 use pico_core::Instant;
-use pico_core::internal::agent::{self, Token};
+use pico_core::agent;
+use pico_core::agent::BearerToken;
 use pico_core::internal::forward;
 use pico_core::note::Note;
 use pico_core::routing::EndpointId;
@@ -148,7 +149,7 @@ impl Job {
 
     /// Passes a new token to a running tunnel, or to a connection, which needs it to resume.
     pub(super) fn set_token(&self, token: &str) {
-        let token = Token(token.to_owned());
+        let token = BearerToken(token.to_owned());
         match &self.running {
             Some(Running::Tunnel(post)) => post.send_to_workers(agent::Message::Token(token)),
             Some(Running::Connection(post, _)) => {

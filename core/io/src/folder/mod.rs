@@ -15,7 +15,7 @@ mod windows;
 
 use crate::driver::in_process::Listener;
 use crate::sys::thread;
-use pico_core::internal::agent::PathPrefix;
+use pico_core::agent::PathPrefix;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -1,7 +1,7 @@
 //! The mapping between request targets and file names.
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
-use pico_core::internal::agent::PathPrefix;
+use pico_core::agent::PathPrefix;
 
 /// A request target whose path is below the folder and has no hidden names.
 #[derive(Clone, PartialEq, Eq, Debug)]

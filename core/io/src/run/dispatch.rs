@@ -7,15 +7,16 @@ use crate::login;
 use crate::state::Storage;
 use crate::sys::clock::Clock;
 use crate::transport::wire::preface::Passthrough;
+use pico_core::agent;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
-use pico_core::internal::agent;
 use pico_core::internal::history::Delivery;
-use pico_core::internal::server::{Message, ToDriver, ToWorker};
+use pico_core::internal::server::ToWorker;
+use pico_core::node::{DriverRequest, Message};
 use std::sync::Arc;
 use std::sync::mpsc::Sender;
 
-/// The recipients of a node's [`ToDriver`] messages. A node sends nothing to those that it lacks.
+/// The recipients of a node's [`DriverRequest`] messages. A node sends nothing to those that it lacks.
 pub(super) struct Recipients {
     pub(super) storage: Option<Storage>,
     pub(super) acme: Option<Sender<acme::Event>>,
@@ -33,30 +34,27 @@ pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Pos
     post.with_dispatch(move |message| {
         let Message::Driver(message) = message else { return message.misaddressed() };
         match (message, &to) {
-            (ToDriver::Store(batch), Recipients { storage: Some(to), .. }) => to.write(batch),
-            (ToDriver::Acme(message), Recipients { acme: Some(to), .. }) => {
+            (DriverRequest::Store(batch), Recipients { storage: Some(to), .. }) => to.write(batch),
+            (DriverRequest::Acme(message), Recipients { acme: Some(to), .. }) => {
                 // Sending fails only after the client has stopped.
                 _ = to.send(acme::Event::Node(message));
             }
-            (ToDriver::Webhook(delivery), Recipients { webhook: Some(to), .. }) => {
+            (DriverRequest::Webhook(delivery), Recipients { webhook: Some(to), .. }) => {
                 // Sending fails only if all of the webhook's threads have panicked.
                 _ = to.send(*delivery);
             }
-            (ToDriver::LookUpDomain(lookup), _) => domain_lookup::start(*lookup, answers.clone()),
-            (ToDriver::CheckPassword(check), _) => hasher.submit(*check),
-            (ToDriver::RedeemCode(code), Recipients { login: Some(to), .. }) => to.redeem(code),
-            (ToDriver::LogLogin(notice), _) => crate::log::login::notice(&notice),
-            (ToDriver::Preface(snapshot), _) => to.passthrough.set_rules(&snapshot.rules),
-            (
-                message @ (ToDriver::Store(_)
-                | ToDriver::CheckToken(_)
-                | ToDriver::Acme(_)
-                | ToDriver::Webhook(_)
-                | ToDriver::RedeemCode(_)),
-                _,
-            ) => {
-                Message::Driver(message).misaddressed();
+            (DriverRequest::LookUpDomain(lookup), _) => {
+                domain_lookup::start(*lookup, answers.clone())
             }
+            (DriverRequest::CheckPassword(check), _) => hasher.submit(*check),
+            (DriverRequest::RedeemCode(code), Recipients { login: Some(to), .. }) => {
+                to.redeem(code)
+            }
+            (DriverRequest::LogLogin(notice), _) => crate::log::login::notice(&notice),
+            (DriverRequest::PassthroughRules(snapshot), _) => {
+                to.passthrough.set_rules(&snapshot.rules)
+            }
+            (message, _) => Message::Driver(message).misaddressed(),
         }
     })
 }

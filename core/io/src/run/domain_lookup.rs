@@ -4,8 +4,8 @@
 use crate::driver::mail::Post;
 use crate::driver::srv;
 use crate::sys::thread::spawn;
-use pico_core::internal::domains::{Answer, Lookup};
-use pico_core::internal::server::{Message, ToNode};
+use pico_core::host::Address;
+use pico_core::node::{DomainLookup, DomainRecords, Message};
 use simple_dns::rdata::RData;
 use simple_dns::{Packet, RCODE, ResourceRecord, TYPE};
 use std::fs;
@@ -14,13 +14,13 @@ use std::path::PathBuf;
 
 /// Runs a lookup on a new thread. The control plane limits the number of lookups, and its timeout
 /// covers a thread that cannot start.
-pub(super) fn start(lookup: Lookup, post: Post<Message>) {
+pub(super) fn start(lookup: DomainLookup, post: Post<Message>) {
     _ = spawn("pico-domain", move || {
-        post.to_node(ToNode::DomainLookedUp(lookup.id, Box::new(look_up(&lookup))));
+        post.send(Address::Node, Message::domain_looked_up(&lookup, look_up(&lookup)));
     });
 }
 
-fn look_up(Lookup { host, proof, challenge, cluster, .. }: &Lookup) -> Answer {
+fn look_up(DomainLookup { host, proof, challenge, cluster, .. }: &DomainLookup) -> DomainRecords {
     let (aliases, delegations) =
         (aliases(host), challenge.as_deref().map_or(Some(vec![]), aliases));
     let texts = proof.as_ref().and_then(|name| {
@@ -36,16 +36,15 @@ fn look_up(Lookup { host, proof, challenge, cluster, .. }: &Lookup) -> Answer {
         query(host, TYPE::A, address).is_some_and(|found| found.is_empty())
     };
     let cluster = cluster.iter().filter(|_| !addresses.is_empty());
-    Answer {
-        has_failed: aliases.is_none()
-            || delegations.is_none()
-            || addresses.is_empty() && !is_missing(),
-        alias: aliases.into_iter().flatten().next(),
-        challenge: delegations.into_iter().flatten().next(),
-        texts: texts.unwrap_or_default(),
-        cluster: cluster.flat_map(|name| resolve(name, &hosts_file)).collect(),
-        addresses,
-    }
+    let mut records = DomainRecords::default();
+    records.has_failed =
+        aliases.is_none() || delegations.is_none() || addresses.is_empty() && !is_missing();
+    records.alias = aliases.into_iter().flatten().next();
+    records.challenge = delegations.into_iter().flatten().next();
+    records.texts = texts.unwrap_or_default();
+    records.cluster = cluster.flat_map(|name| resolve(name, &hosts_file)).collect();
+    records.addresses = addresses;
+    records
 }
 
 /// Returns the targets of a name's own CNAME records, or `None` if the query fails.

@@ -4,7 +4,7 @@ use crate::config::Agent;
 use crate::driver::in_process::{self, Dialer};
 use crate::driver::mail::Post;
 use crate::folder::{self, Site};
-use pico_core::internal::agent::Message;
+use pico_core::agent::Message;
 use std::io;
 use std::sync::Arc;
 

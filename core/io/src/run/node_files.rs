@@ -12,12 +12,14 @@ use crate::sys::clock::Clock;
 use crate::sys::reload::POLL_INTERVAL;
 use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
 use crate::transport::wire::Wires;
+use pico_core::endpoints::Rules;
 use pico_core::gossip::{Key, Ring};
+use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::digests::{digest, rules_digest};
-use pico_core::internal::rules::Rules;
-use pico_core::internal::server::{Message, ToNode, ToWorker};
+use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::node::Message;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::mem::replace;
@@ -73,7 +75,7 @@ pub(super) fn watch(
                 let count = keys.len();
                 wires.set_keys(&keys);
                 post.to_node(cluster_keys_digest(&keys));
-                post.to_node(ToNode::ClusterKeys(keys));
+                post.send(Address::Node, Message::set_cluster_keys(keys));
                 log::file_reloaded(key, Some(count));
             };
             unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
@@ -87,7 +89,7 @@ pub(super) fn watch(
                     log::suspicious_setting(&warning);
                 }
                 post.to_node(endpoints_digest(&rules));
-                post.to_node(ToNode::Rules(Arc::new(rules)));
+                post.send(Address::Node, Message::set_rules(rules));
             });
         }
         if let Some(file) = &error_page {

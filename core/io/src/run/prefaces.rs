@@ -5,7 +5,7 @@ use crate::transport::wire::preface::{
     FixedEndpoint, Passthrough, Preface, ProxyHeader, ProxyProtocol,
 };
 use pico_core::host::Port;
-use pico_core::internal::server::NodeConfig;
+use pico_core::node::NodeConfig;
 use pico_core::routing::EndpointId;
 use std::sync::Arc;
 

@@ -21,15 +21,13 @@ use crate::transport::wire::preface::Passthrough;
 use crate::{admin, log, login};
 use pico_core::Seed;
 use pico_core::event::Event;
-use pico_core::gossip::{self, NOTE_PROGRAM, NodeId, Pace};
+use pico_core::gossip::{self, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{Boot, WorkerId};
-use pico_core::internal::admin::Renderer;
 use pico_core::internal::history::{self, Delivery};
 use pico_core::internal::records::Record;
-use pico_core::internal::server::{
-    Message, Node, NodeConfig, StoredState, ToNode, ToVerifier, Worker,
-};
+use pico_core::internal::server::{ToNode, ToVerifier};
+use pico_core::node::{ControlPlane, Message, NodeConfig, StoredState, Worker};
 use pico_core::note::Note;
 use pico_core::server::Membership;
 use std::io;
@@ -217,7 +215,7 @@ impl Plan {
     /// Returns a function that starts a graceful shutdown of the running node.
     pub fn drain(&self) -> impl Fn() + Send + 'static {
         let post = self.post.clone();
-        move || post.to_node(ToNode::Drain)
+        move || post.send(Address::Node, Message::drain())
     }
 
     /// Returns the node's mailboxes.
@@ -238,7 +236,7 @@ impl Plan {
         let invites = Arc::new(invites);
         self.server.options.invites = Some(Arc::<Invites>::clone(&invites));
         let (config, writer) = self.configure()?;
-        let mut node = Node::new(self.clock.now(), &config, &self.seed.fork("node"));
+        let mut node = ControlPlane::new(self.clock.now(), &config, &self.seed.fork("node"));
         // The verifier must have the revocations before any worker can send it a token.
         if let Some(update) = node.take_revocation_update() {
             self.post.to_verifier(update);
@@ -311,7 +309,7 @@ impl Plan {
         config.membership = Some(self.membership.clone());
         config.acme = self.acme.is_some();
         config.certificate_files = Arc::new(node_files::file_rows(&self.server.tls_ports));
-        config.renderer = Renderer::Detailed(admin::render);
+        admin::enable_admin_pages(&mut config);
 
         let (dir, records) = self.state.take().unzip();
         let file = self.server.revocations.take();
@@ -322,7 +320,7 @@ impl Plan {
         let revocations = file.iter().flat_map(RevocationsFile::entries).cloned().collect();
         config.storage = Some(StoredState::new(Clock::wall(), records, revocations));
         let post = self.post.clone();
-        let report = move |success| post.to_node(ToNode::Stored(success));
+        let report = move |success| post.send(Address::Node, Message::stored(success));
         Ok((config, Some(Writer::start(dir, file, report)?)))
     }
 
@@ -402,16 +400,11 @@ fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure>
         }
         None => SocketAddr::new(bound.ip().to_canonical(), bound.port()),
     };
-    let gossip = gossip::Settings {
-        cluster: server.cluster.clone(),
-        keys: server.ring.clone(),
-        boot: server.node.boot,
-        generation: Clock::milliseconds_since_1970(),
-        id,
-        addr,
-        notes: vec![(NOTE_PROGRAM, env!("CARGO_PKG_VERSION").into())],
-        pace: Pace { catch_up: server.join_timeout, ..Pace::default() },
-    };
+    let generation = Clock::milliseconds_since_1970();
+    let mut gossip = gossip::Settings::new(id, server.node.boot, addr, generation);
+    gossip.cluster.clone_from(&server.cluster);
+    gossip.keys = server.ring.clone();
+    gossip.pace.catch_up = server.join_timeout;
     Ok(Membership { gossip, join: server.join.clone(), abort: server.abort })
 }
 

@@ -5,7 +5,7 @@ use crate::config::{Agent, read_token};
 use crate::driver::mail::Post;
 use crate::sys::clock::Clock;
 use crate::{auth, log};
-use pico_core::internal::agent::{Message, Token};
+use pico_core::agent::{BearerToken, Message};
 use std::io;
 use std::path::Path;
 use std::time::Duration;
@@ -24,7 +24,7 @@ pub(super) fn watch(agent: &Agent, post: Post<Message>) -> io::Result<Option<Wat
         // Ignore read errors: the file may be in the middle of an update.
         let found = file.as_ref().and_then(|file| read_token(file).ok());
         if let Some(token) = found.filter(|found| *found != current) {
-            post.send_to_workers(Message::Token(Token(token.clone())));
+            post.send_to_workers(Message::Token(BearerToken(token.clone())));
             end = Expiry::of(&token);
             current = token;
         }

@@ -3,8 +3,8 @@
 use super::watch::Watcher;
 use crate::config::users::UsersFile;
 use crate::driver::mail::Post;
+use pico_core::agent::Message;
 use pico_core::endpoints::Users;
-use pico_core::internal::agent::Message;
 use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};

@@ -1,7 +1,8 @@
 //! The files in the state directory.
 
 use super::file_system::{FileSystem, LockedDir, unwritable};
-use pico_core::internal::records::{Batch, Record};
+use pico_core::internal::records::Record;
+use pico_core::node::RecordBatch;
 use std::io::{self, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -57,10 +58,11 @@ impl<F: FileSystem> StateDir<F> {
     }
 
     /// Writes a batch, and returns when it is durable.
-    pub fn write(&mut self, batch: &Batch) -> Result<(), String> {
-        let written = match batch {
-            Batch::Append(records) => self.append(records),
-            Batch::Replace(records) => self.replace(records),
+    pub fn write(&mut self, batch: &RecordBatch) -> Result<(), String> {
+        let written = if batch.replaces_all() {
+            self.replace(batch.records())
+        } else {
+            self.append(batch.records())
         };
         written.map_err(|error| format!("cannot write {}: {error}", self.path.join(FILE).display()))
     }
@@ -211,9 +213,9 @@ mod tests {
         let scratch = Scratch::new("format");
         let (mut dir, found) = StateDir::open(&scratch.0).unwrap();
         assert_eq!(found, []);
-        dir.write(&Batch::Append(records.clone())).unwrap();
-        dir.write(&Batch::Replace(records[..1].to_vec())).unwrap();
-        dir.write(&Batch::Append(records[1..].to_vec())).unwrap();
+        dir.write(&RecordBatch::append(records.clone())).unwrap();
+        dir.write(&RecordBatch::replace(records[..1].to_vec())).unwrap();
+        dir.write(&RecordBatch::append(records[1..].to_vec())).unwrap();
         assert_eq!(fs::read(scratch.0.join(FILE)).unwrap(), SAMPLE);
         #[cfg(unix)]
         for (name, mode) in [(".", 0o700), (FILE, 0o600), ("lock", 0o600)] {
@@ -227,7 +229,7 @@ mod tests {
         let scratch = Scratch::with_file("torn", &[SAMPLE, &[0xff; 500]].concat());
         let (mut dir, found) = StateDir::open(&scratch.0).unwrap();
         assert_eq!(found, sample_records());
-        dir.write(&Batch::Append(found)).unwrap();
+        dir.write(&RecordBatch::append(found)).unwrap();
         assert_eq!(decode(&fs::read(scratch.0.join(FILE)).unwrap()).unwrap().1.len(), 6);
     }
 
@@ -264,8 +266,8 @@ mod tests {
         let scratch = Scratch::new("deleted");
         let (mut dir, _) = StateDir::open(&scratch.0).unwrap();
         fs::remove_file(scratch.0.join(FILE)).unwrap();
-        dir.write(&Batch::Append(sample_records())).unwrap_err();
-        dir.write(&Batch::Replace(sample_records())).unwrap();
+        dir.write(&RecordBatch::append(sample_records())).unwrap_err();
+        dir.write(&RecordBatch::replace(sample_records())).unwrap();
         assert_eq!(fs::read(scratch.0.join(FILE)).unwrap(), SAMPLE);
     }
 }

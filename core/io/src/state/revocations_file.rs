@@ -2,8 +2,9 @@
 
 use super::file_system::sync_dir;
 use pico_core::auth::{Revocation, Revoked};
-use pico_core::internal::records::{Batch, Kind, Record};
+use pico_core::internal::records::{Kind, Record};
 use pico_core::internal::revocations::REVOCATIONS_MAX;
+use pico_core::node::RecordBatch;
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write as _};
@@ -59,18 +60,16 @@ impl RevocationsFile {
         if self.entries.len() > REVOCATIONS_MAX {
             self.entries.retain(|revocation| u64::from(revocation.until) > now);
         }
-        self.write(&Batch::Append(Vec::new()))
+        self.write(&RecordBatch::append(Vec::new()))
     }
 
     /// Writes the revocations in a batch, and returns when they are durable.
-    pub(crate) fn write(&mut self, batch: &Batch) -> Result<(), String> {
-        let added = match batch {
-            Batch::Append(records) => self.apply(records),
-            Batch::Replace(records) => {
-                (self.entries, self.outdated) = (BTreeSet::new(), true);
-                self.apply(records)
-            }
-        };
+    pub(crate) fn write(&mut self, batch: &RecordBatch) -> Result<(), String> {
+        if batch.replaces_all() {
+            self.entries.clear();
+            self.outdated = true;
+        }
+        let added = self.apply(batch.records());
         let appended = !self.outdated && (added.is_empty() || self.append(&added).is_ok());
         let written = if appended { Ok(()) } else { self.replace() };
         self.outdated = written.is_err();
@@ -143,12 +142,12 @@ mod tests {
         let mut file = RevocationsFile::read(path.clone()).unwrap();
         file.start(&[record("z", true)], 0).unwrap();
         check(&["m", "z"]);
-        file.write(&Batch::Append(vec![record("m", true), record("a@b", true)])).unwrap();
+        file.write(&RecordBatch::append(vec![record("m", true), record("a@b", true)])).unwrap();
         check(&["m", "z", "a@b"]);
-        file.write(&Batch::Append(vec![record("m", false)])).unwrap();
+        file.write(&RecordBatch::append(vec![record("m", false)])).unwrap();
         check(&["a@b", "z"]);
         fs::remove_file(&path).unwrap();
-        file.write(&Batch::Append(vec![record("c", true)])).unwrap();
+        file.write(&RecordBatch::append(vec![record("c", true)])).unwrap();
         check(&["a@b", "c", "z"]);
         fs::write(&path, "~.s.0000\n").unwrap();
         assert!(RevocationsFile::read(path.clone()).unwrap_err().contains("line 1"));

@@ -3,7 +3,7 @@
 use super::{RevocationsFile, StateDir};
 use crate::log;
 use crate::sys::thread::spawn;
-use pico_core::internal::records::Batch;
+use pico_core::node::RecordBatch;
 use std::io;
 use std::sync::mpsc::{self, Sender};
 use std::thread::JoinHandle;
@@ -18,7 +18,7 @@ pub(crate) struct Writer {
 /// The queue of a [`Writer`], in which `None` stops the thread. It needs no limit, because the node
 /// waits for the result of each batch.
 #[derive(Clone)]
-pub(crate) struct Storage(Sender<Option<Batch>>);
+pub(crate) struct Storage(Sender<Option<RecordBatch>>);
 
 impl Writer {
     /// Starts the thread, which calls `report` with the success of each batch.
@@ -53,7 +53,7 @@ impl Writer {
 
 impl Storage {
     /// Queues a batch, unless the writer has stopped.
-    pub(crate) fn write(&self, batch: Batch) {
+    pub(crate) fn write(&self, batch: RecordBatch) {
         _ = self.0.send(Some(batch));
     }
 }

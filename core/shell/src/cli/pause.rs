@@ -1,7 +1,7 @@
 //! Pauses and resumes an agent. A paused agent rejects requests.
 
 use crate::cli::screen::Screen;
-use pico_core::internal::agent::Message;
+use pico_core::agent::Message;
 use pico_io::driver::mail::Post;
 use pico_io::log;
 use pico_io::sys::thread::lock;

@@ -15,8 +15,8 @@ mod route;
 pub(crate) mod server;
 mod store;
 
+use pico_core::agent::ListenerOptions;
 use pico_core::host::Port;
-use pico_core::internal::agent::ListenerOptions;
 use pico_core::internal::host::Recipient;
 use pico_io::config::{Agent, Refusal};
 use pico_io::driver::Wiring;

@@ -15,10 +15,14 @@ pub(crate) mod rules;
 pub(crate) mod users;
 pub(crate) mod values;
 
+#[doc(inline)]
+pub use super::auth::EndpointPattern;
+pub use passwords::PasswordCheck;
 pub use paths::PathPattern;
 pub(crate) use paths::{normalize as normalize_path, path_of, unescaped};
-pub(crate) use rule::{Authentication, Refused, Rule, basic_challenge};
-pub(crate) use rules::Rules;
+pub use rule::{Authentication, Rule};
+pub(crate) use rule::{Refused, basic_challenge};
+pub use rules::Rules;
 pub use users::Users;
 pub(crate) use users::{Lookup, basic_credentials, look_up};
 

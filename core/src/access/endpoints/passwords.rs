@@ -45,14 +45,19 @@ pub struct PasswordCheck {
     pub(super) is_own: bool,
     /// The endpoint pattern of the rule. Capacity is shared by rule and not by endpoint, because a
     /// client can invent any number of endpoints that match a wildcard.
+    #[doc(hidden)]
     pub rule: Arc<str>,
     /// The tenant that owns the rule. All of its rules have one share of the capacity together.
+    #[doc(hidden)]
     pub tenant: Option<Arc<str>>,
     /// The password that the client presented.
+    #[doc(hidden)]
     pub password: Box<[u8]>,
     /// The hash to compare the password with.
+    #[doc(hidden)]
     pub hash: PasswordHash,
     /// When the sender stops waiting for the result.
+    #[doc(hidden)]
     pub deadline: Instant,
 }
 
@@ -83,12 +88,25 @@ impl PasswordCheck {
         }
     }
 
+    /// Returns the password that the client presented. It is untrusted input.
+    pub fn password(&self) -> &[u8] {
+        &self.password
+    }
+
+    /// Returns the hash as `htpasswd` writes it: bcrypt (`$2y$`, `$2a$` or `$2b$`) or Apache's MD5
+    /// (`$apr1$`). Computing it can take seconds, so use another thread than the event loop's.
+    pub fn hash(&self) -> &str {
+        &self.hash.text
+    }
+
     /// Returns `true` if one result answers both checks.
+    #[doc(hidden)]
     pub fn is_same(&self, other: &Self) -> bool {
         self.key == other.key
     }
 
     /// Creates the answer, given whether the password matches the hash.
+    #[doc(hidden)]
     pub const fn result(&self, matches: bool) -> PasswordResult {
         PasswordResult { key: self.key, accepted: matches && self.is_own }
     }

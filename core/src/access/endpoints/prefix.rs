@@ -31,12 +31,14 @@ impl PathPrefix {
     }
 
     /// Returns the number of segments.
+    #[doc(hidden)]
     pub fn segments(&self) -> usize {
         self.text.matches('/').count()
     }
 
     /// Splits a path and its query after as many segments as the prefix has. Percent-encoding never
     /// changes the number of segments, so this removes every spelling of the prefix.
+    #[doc(hidden)]
     pub fn split<'a>(&self, target: &'a [u8]) -> (&'a [u8], &'a [u8]) {
         let path = target.split(|byte| *byte == b'?').next().unwrap_or_default();
         let end = memchr::memchr_iter(b'/', path).nth(self.segments()).unwrap_or(path.len());

@@ -16,6 +16,7 @@ use ipnet::IpNet;
 
 /// The restrictions on the clients of some endpoints. An empty list imposes no restriction.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub struct Rule {
     /// The endpoints to which the rule applies.
     pub endpoint: EndpointPattern,
@@ -32,15 +33,19 @@ pub struct Rule {
     /// The allowed client networks.
     pub networks: Vec<IpNet>,
     /// The client networks that are refused, even if `networks` allows them.
+    #[doc(hidden)]
     pub deny_networks: Vec<NetworkSet>,
     /// Whether the rule only denies networks. It then applies in addition to any other rule.
+    #[doc(hidden)]
     pub is_ban: bool,
     /// Whether TLS connections pass through to the service (`spec/passthrough.md`).
+    #[doc(hidden)]
     pub passthrough: bool,
 }
 
 /// The credentials that a rule requires.
 #[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
 pub enum Authentication {
     /// A bearer token, if the proxy port requires tokens.
     Token,
@@ -49,8 +54,10 @@ pub enum Authentication {
     /// The password of one of these users.
     Basic(Users),
     /// A browser login as one of these accounts.
+    #[doc(hidden)]
     Login(Box<AllowList>),
     /// The cookie of this private link, which only an agent can check (`spec/private-links.md`).
+    #[doc(hidden)]
     Link(Box<PrivateLink>),
 }
 
@@ -129,6 +136,7 @@ impl Rule {
     }
 
     /// Returns whether the rule restricts methods or paths, which only HTTP requests have.
+    #[doc(hidden)]
     pub const fn needs_http(&self) -> bool {
         !(self.methods.is_empty() && self.paths.is_empty())
     }
@@ -161,6 +169,7 @@ impl Rule {
 
 impl Authentication {
     /// Returns whether clients need credentials, given whether the proxy port requires tokens.
+    #[doc(hidden)]
     pub const fn is_required(&self, requires_tokens: bool) -> bool {
         match self {
             Self::Token => requires_tokens,

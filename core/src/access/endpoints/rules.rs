@@ -11,8 +11,8 @@ use crate::protocols::protection::Restriction;
 use crate::routing::{EndpointId, Hosts, PublicUrl, endpoint_by_name};
 use ipnet::IpNet;
 
-/// The rules of the endpoints file, followed by those of the management API. Clones share their
-/// data.
+/// The access rules and custom domains of a node. Clones share their data.
+// A running node adds the rules of the management API after those of the endpoints file.
 #[derive(Clone, Default, Debug)]
 pub struct Rules {
     pub(crate) file: Arc<[Rule]>,
@@ -25,7 +25,7 @@ pub struct Rules {
 }
 
 impl Rules {
-    /// Creates the rules of a file. For each endpoint, the first matching rule applies.
+    /// Creates a set of rules. For each endpoint, the first matching rule applies.
     pub fn new(file: Vec<Rule>, hosts: Hosts) -> Self {
         let (bans, file): (Vec<_>, Vec<_>) = file.into_iter().partition(|rule| rule.is_ban);
         let mut index = PatternIndex::default();
@@ -38,6 +38,7 @@ impl Rules {
     }
 
     /// Returns the file's rules, without those that only deny networks.
+    #[doc(hidden)]
     pub fn file(&self) -> &[Rule] {
         &self.file
     }
@@ -60,6 +61,7 @@ impl Rules {
     }
 
     /// Returns the rule that applies to `endpoint`.
+    #[doc(hidden)]
     pub fn of(&self, endpoint: &EndpointId) -> Option<&Rule> {
         self.in_file(endpoint.as_str())
             .or_else(|| managed_for(&self.managed, endpoint.as_str()).find(|rule| !rule.is_ban))
@@ -71,6 +73,7 @@ impl Rules {
     }
 
     /// Describes the endpoints that `rule` leaves more open than its author may expect.
+    #[doc(hidden)]
     pub fn gaps(&self, rule: &Rule) -> Option<String> {
         let name = rule.endpoint.as_str();
         if let Some(bare) = name.strip_suffix("-*") {
@@ -114,6 +117,7 @@ impl Rules {
 
     /// Returns whether `endpoint` admits no client of a fixed or public port, because such a client
     /// has neither credentials nor an HTTP request. `tokens` are the ports that require tokens.
+    #[doc(hidden)]
     pub fn closes_ports(&self, endpoint: &EndpointId, tokens: &[Port]) -> bool {
         let has_tokens = tokens.contains(&Port::Proxy);
         let is_closed = |it: &Rule| it.authentication.is_required(has_tokens) || it.needs_http();
@@ -121,11 +125,13 @@ impl Rules {
     }
 
     /// Returns whether a rule of the file requires a login.
+    #[doc(hidden)]
     pub fn uses_login(&self) -> bool {
         self.file.iter().any(|rule| rule.allow_list().is_some())
     }
 
     /// Returns whether any rule enables TLS passthrough.
+    #[doc(hidden)]
     pub const fn uses_passthrough(&self) -> bool {
         self.has_passthrough
     }
@@ -136,12 +142,14 @@ impl Rules {
     }
 
     /// Returns the endpoint that a TLS server name selects, if its rule enables passthrough.
+    #[doc(hidden)]
     pub fn select_passthrough(&self, public: Option<&PublicUrl>, name: &str) -> Option<EndpointId> {
         let endpoint = endpoint_by_name(&self.hosts, public, name.as_bytes()).ok();
         endpoint.filter(|endpoint| endpoint.is_public() && self.passes_through(endpoint))
     }
 
     /// Iterates over the file's custom domains without a wildcard, and their endpoints.
+    #[doc(hidden)]
     pub fn exact_hosts(&self) -> impl Iterator<Item = (&str, &EndpointId)> {
         self.hosts.exact()
     }

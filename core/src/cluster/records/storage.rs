@@ -6,13 +6,49 @@ use crate::basics::backoff::Backoff;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
-/// Records to write to durable storage.
+/// Records that the driver must write to durable storage. They can contain secrets.
+///
+/// Storage is one sequence of bytes, which
+/// [`StoredState::decode`](crate::node::StoredState::decode) reads at the next start. Each write
+/// must be atomic: after a crash, storage must have the whole batch or none of it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Batch {
-    /// Add these records to the stored ones.
-    Append(Vec<Record>),
-    /// Atomically replace the stored records with these.
-    Replace(Vec<Record>),
+pub struct Batch {
+    records: Vec<Record>,
+    replaces_all: bool,
+}
+
+impl Batch {
+    /// Creates a batch that adds `records` to the stored ones.
+    #[doc(hidden)]
+    pub const fn append(records: Vec<Record>) -> Self {
+        Self { records, replaces_all: false }
+    }
+
+    /// Creates a batch that replaces the stored records.
+    #[doc(hidden)]
+    pub const fn replace(records: Vec<Record>) -> Self {
+        Self { records, replaces_all: true }
+    }
+
+    /// Returns `true` if the batch replaces the stored bytes, and `false` if it must be appended.
+    pub const fn replaces_all(&self) -> bool {
+        self.replaces_all
+    }
+
+    /// Returns the bytes to write. Later releases can read them.
+    pub fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = Vec::new();
+        for record in &self.records {
+            record.encode(&mut bytes);
+        }
+        bytes
+    }
+
+    /// Returns the records.
+    #[doc(hidden)]
+    pub fn records(&self) -> &[Record] {
+        &self.records
+    }
 }
 
 /// The progress of storing the set. One batch is in flight at a time, so changes that arrive during
@@ -57,7 +93,7 @@ impl Storage {
         let records: Vec<Record> = set.after(self.sent).map(|(_, record)| record.clone()).collect();
         self.cost += records.iter().map(Record::cost).sum::<usize>();
         (self.sent, self.writing) = (sequence, true);
-        Some(if replace { Batch::Replace(records) } else { Batch::Append(records) })
+        Some(if replace { Batch::replace(records) } else { Batch::append(records) })
     }
 
     /// Records the result of the write in flight. Returns the last sequence number that it covered.

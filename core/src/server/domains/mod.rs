@@ -16,8 +16,10 @@ use crate::basics::prelude::*;
 
 /// The DNS queries for one domain. All names are absolute, and have no trailing dot.
 #[derive(Clone, Debug)]
+#[non_exhaustive]
 pub struct Lookup {
     /// The ID for the response.
+    #[doc(hidden)]
     pub id: u64,
     /// The name whose addresses and CNAME record are needed.
     pub host: String,
@@ -31,6 +33,7 @@ pub struct Lookup {
 
 /// The result of a [`Lookup`]. A query that fails contributes no records.
 #[derive(Clone, Default, Debug)]
+#[non_exhaustive]
 pub struct Answer {
     /// The target of the host's own CNAME record, without following it further.
     pub alias: Option<String>,

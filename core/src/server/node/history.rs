@@ -12,6 +12,7 @@ use crate::server::message::ToDriver;
 
 impl Node {
     /// Returns the node's history, if it keeps one.
+    #[doc(hidden)]
     pub fn history(&self) -> Option<&History> {
         self.history.as_deref()
     }

@@ -84,8 +84,12 @@ use revocations::{Input as RevocationsInput, Revocations};
 
 /// The control plane of a node.
 ///
-/// It collects the upstreams of its own workers and of other nodes, and distributes the resulting
-/// routing table to all workers. Its only connections are its own requests to other nodes.
+/// It runs gossip, owns the replicated tenants, rules and revocations, and sends the routing table
+/// to all workers. It owns the UDP socket of the gossip port. It accepts no connections, but dials
+/// other nodes and resolves the names of seeds.
+///
+/// Its address is [`Address::Node`](crate::host::Address::Node). The [module](crate::node)
+/// describes how to run it.
 #[derive(Debug)]
 pub struct Node {
     workers: u16,
@@ -141,7 +145,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Creates the control plane. It becomes ready once it has synced with its cluster.
+    /// Creates the control plane, which starts to join its cluster when it is first polled.
     pub fn new(now: Instant, config: &NodeConfig, seed: &Seed) -> Self {
         let workers = config.workers;
         let shared = config.to_shared();
@@ -215,6 +219,7 @@ impl Node {
     }
 
     /// Returns the current configuration.
+    #[doc(hidden)]
     pub const fn snapshot(&self) -> &Arc<Snapshot> {
         &self.snapshot
     }
@@ -225,6 +230,7 @@ impl Node {
     }
 
     /// Returns the node's replicated records.
+    #[doc(hidden)]
     pub fn records(&self) -> &records::Machine {
         &self.records
     }
@@ -235,6 +241,7 @@ impl Node {
     }
 
     /// Returns the number of units of a quota that the node's connections have reserved.
+    #[doc(hidden)]
     pub fn reserved(&self, quota: Quota) -> u32 {
         self.quotas.reserved(quota)
     }

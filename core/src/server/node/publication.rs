@@ -13,7 +13,7 @@ impl Node {
         change(Arc::make_mut(&mut self.snapshot));
         let snapshot = Arc::clone(&self.snapshot);
         self.broadcast(&ToWorker::Snapshot(Arc::clone(&snapshot)));
-        self.actions.push_back(ToDriver::Preface(Arc::clone(&snapshot)).send());
+        self.actions.push_back(ToDriver::PassthroughRules(Arc::clone(&snapshot)).send());
         // Each message makes the ACME client visit all certificates.
         if snapshot.registry.serial == before.registry.serial || snapshot.changes_names(&before) {
             self.acme.send(ToAcme::Snapshot(snapshot), &mut self.actions);
@@ -53,6 +53,7 @@ impl Node {
 
     /// Returns the message with the changes that the verifier lacks, if there are any. A driver that
     /// restores revocations must deliver this message before it starts the workers.
+    #[doc(hidden)]
     pub fn take_revocation_update(&mut self) -> Option<ToVerifier> {
         self.revocations.take_update().map(|update| ToVerifier::UpdateRevocations(update.into()))
     }

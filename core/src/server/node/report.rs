@@ -20,6 +20,7 @@ use crate::server::status::{
 impl Node {
     /// Returns the counters behind the metrics by endpoint. `None` stands for all endpoints beyond
     /// the limit.
+    #[doc(hidden)]
     pub fn endpoint_metrics(&self) -> Vec<(Option<RouteKey>, Counts)> {
         self.traffic.labeled()
     }

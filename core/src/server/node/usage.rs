@@ -40,6 +40,7 @@ impl Handover {
 
 impl Node {
     /// Returns the sum of a tenant's usage in this node's records, whatever its dates.
+    #[doc(hidden)]
     pub fn usage(&self, tenant: &str) -> Totals {
         let days = usage::by_day(&self.records, &self.snapshot.registry, tenant, ("", "~"));
         let mut sum = Totals::default();

@@ -121,6 +121,7 @@ impl Worker {
 
     /// Returns a snapshot of the worker's metrics.
     #[doc(alias("counters", "metrics"))]
+    #[doc(hidden)]
     pub fn tally(&self) -> Tally {
         let mut tally = self.tally.clone();
         (tally.calls.on_tunnels, tally.calls.on_links) = self.loads.totals();

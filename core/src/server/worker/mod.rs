@@ -68,8 +68,12 @@ use refusals::Refusals;
 
 /// The state machine of one worker thread: its connections, and the calls between them.
 ///
-/// Within an event loop turn, client connections are served before tunnels. All calls that the turn
-/// starts on one tunnel can then share a WebSocket message.
+/// A worker accepts connections on every TCP [`Port`] of the node, and dials links to other nodes.
+/// It does not matter which worker accepts a connection. Its address is
+/// [`Address::Worker`](crate::host::Address::Worker). The [module](crate::node) describes how to
+/// run it.
+// Within an event loop turn, client connections are served before tunnels. All calls that the turn
+// starts on one tunnel can then share a WebSocket message.
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub struct Worker {
@@ -141,6 +145,9 @@ pub struct Worker {
 
 impl Worker {
     /// Creates a worker that has no connections or routes and is not ready yet.
+    ///
+    /// Create one for each ID from 0 up to, but excluding, [`NodeConfig::workers`]. All state
+    /// machines of a node can get the same seed.
     pub fn new(now: Instant, id: WorkerId, config: &NodeConfig, seed: &Seed) -> Self {
         let seed = seed.fork_at("worker", u64::from(id.0));
         let shared = config.to_shared();

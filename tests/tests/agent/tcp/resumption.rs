@@ -3,11 +3,11 @@
 use super::{FIELDS, online, options};
 use crate::agent::kit::{Node, Rig, SERVICE, data};
 use pico_core::Reason;
+use pico_core::agent::{ListenerId, Message};
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
-use pico_core::internal::agent::{ListenerId, Message};
 use pico_core::rpc::{Reset, Word};
 
 struct Held {

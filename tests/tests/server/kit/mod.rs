@@ -15,18 +15,18 @@ pub use uploader::Uploader;
 
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::Grant;
+use pico_core::endpoints::PasswordCheck;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
 use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::admin::Renderer;
 use pico_core::internal::management::{CredentialCheck, is_credential};
-use pico_core::internal::passwords::PasswordCheck;
-use pico_core::internal::records::Batch;
 use pico_core::internal::revocations::Index;
-use pico_core::internal::server::{
-    Message, Node, NodeConfig, StoredState, ToDriver, ToNode, ToVerifier, ToWorker, Worker,
-};
+use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
+use pico_core::node::{
+    ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, Worker,
+};
 use pico_core::note::Note;
 use pico_core::rpc::Word;
 use pico_core::server::{Membership, Settings};
@@ -44,7 +44,7 @@ pub type At = (usize, ConnId);
 
 pub struct Rig {
     pub now: Instant,
-    pub node: Node,
+    pub node: ControlPlane,
     pub workers: Vec<Worker>,
     ids: Vec<ConnIds>,
     /// The bytes that the node wrote to each connection and that the test has not read yet.
@@ -82,9 +82,9 @@ pub struct Rig {
     /// The messages withheld from the recipients in `deaf`.
     pub unheard: Vec<Message>,
     /// The batches that the node has sent to storage.
-    pub batches: Vec<Batch>,
+    pub batches: Vec<RecordBatch>,
     /// The node's other messages to its driver.
-    pub sent_to_driver: Vec<ToDriver>,
+    pub sent_to_driver: Vec<DriverRequest>,
     /// The endpoints of the public ports on which the workers listen, by number and protocol.
     pub public_ports: BTreeMap<(u16, &'static str), String>,
     /// The port numbers that another program uses.
@@ -121,7 +121,7 @@ impl Rig {
         let count = usize::from(workers);
         let mut rig = Self {
             now,
-            node: Node::new(now, &config, &Seed::from_u64(6)),
+            node: ControlPlane::new(now, &config, &Seed::from_u64(6)),
             workers: (0..workers).map(worker).collect(),
             ids: vec![ConnIds::new(Side::Accepted); count],
             out: BTreeMap::new(),
@@ -238,7 +238,7 @@ impl Rig {
 
     /// Starts a graceful shutdown.
     pub fn drain(&mut self) {
-        self.letters.push_back((Address::Node, Message::Node(ToNode::Drain)));
+        self.letters.push_back((Address::Node, Message::drain()));
         self.settle();
     }
 
@@ -433,14 +433,16 @@ impl Rig {
                 self.workers[who].handle(self.now, Input::Unlistened(port));
             }
             Action::Letter { letter: Message::Driver(message), .. } => match message {
-                ToDriver::Store(batch) => self.batches.push(batch),
-                ToDriver::CheckPassword(check) => self.checks.push(*check),
-                ToDriver::Acme(_)
-                | ToDriver::LookUpDomain(_)
-                | ToDriver::Webhook(_)
-                | ToDriver::RedeemCode(_)
-                | ToDriver::LogLogin(_)
-                | ToDriver::Preface(_) => {
+                DriverRequest::Store(batch) => self.batches.push(batch),
+                DriverRequest::CheckPassword(check) => self.checks.push(*check),
+                DriverRequest::Acme(_)
+                | DriverRequest::LookUpDomain(_)
+                | DriverRequest::Webhook(_)
+                | DriverRequest::RedeemCode(_)
+                | DriverRequest::LogLogin(_)
+                | DriverRequest::PassthroughRules(_)
+                | DriverRequest::CheckToken(_)
+                | _ => {
                     self.sent_to_driver.push(message);
                 }
             },

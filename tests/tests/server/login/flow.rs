@@ -3,7 +3,8 @@
 use super::kit::{APP, BINDING, CUSTOM, NAVIGATE, SECRET, SESSION, WIKI, World};
 use super::kit::{ann, rules, settings_with, user};
 use pico_core::internal::login::{Failure, Identity, Keys};
-use pico_core::internal::server::{ToDriver, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::DriverRequest;
 use pico_core::note::Note;
 use pico_core::routing::PublicUrl;
 use std::sync::Arc;
@@ -192,7 +193,7 @@ fn invalid_or_late_callback_redeems_no_code() {
     let late = world.navigate(&format!("{uri}?code=c&state={state}"));
     assert_eq!(late.location(), "https://app.example.com/page");
     let sent = world.cluster.nodes.iter().flat_map(|node| &node.sent_to_driver);
-    assert!(!sent.into_iter().any(|it| matches!(it, ToDriver::RedeemCode(_))));
+    assert!(!sent.into_iter().any(|it| matches!(it, DriverRequest::RedeemCode(_))));
 }
 
 #[test]

@@ -4,13 +4,13 @@ use crate::server::kit::{Agent, At, Cluster, Rig, boot};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::Wall;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::PathPattern;
+use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules};
 use pico_core::head::RequestHead;
 use pico_core::host::{Action, Address, Input, Port};
 use pico_core::id::StreamId;
 use pico_core::internal::login::{self, AllowList, Failure, Identity, Redemption};
-use pico_core::internal::rules::{Authentication, Rule, Rules};
-use pico_core::internal::server::{Message, NodeConfig, ToDriver, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{DriverRequest, Message, NodeConfig};
 use pico_core::routing::{Hosts, PublicUrl};
 use pico_core::server::Settings;
 use pico_sim::login::sha256;
@@ -165,7 +165,7 @@ impl World {
     pub(super) fn call_back(&mut self, start: &Response) -> (Conn, Redemption) {
         let (uri, state) = (start.parameter("redirect_uri"), start.parameter("state"));
         let conn = self.send(&format!("GET {uri}?code=c%2F1&state={state}&iss=i"), NAVIGATE);
-        let Some(ToDriver::RedeemCode(sent)) = self.cluster.nodes[conn.0].sent_to_driver.pop()
+        let Some(DriverRequest::RedeemCode(sent)) = self.cluster.nodes[conn.0].sent_to_driver.pop()
         else {
             panic!("no code was redeemed: {}", self.cluster.text(conn));
         };
@@ -277,7 +277,9 @@ pub(super) fn rules(allow: &[&str]) -> Arc<Rules> {
     let mut hosts = Hosts::default();
     hosts.add(CUSTOM, &"app".parse().unwrap()).unwrap();
     let public_paths = ["/hooks/*", "/pico/*"].map(|it| PathPattern::parse(it).unwrap()).into();
-    let open = Rule { public_paths, cors_preflight: true, ..rule("app") };
+    let mut open = rule("app");
+    open.public_paths = public_paths;
+    open.cors_preflight = true;
     Arc::new(Rules::new(vec![open, rule("wiki")], hosts))
 }
 

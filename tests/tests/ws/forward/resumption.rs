@@ -1,9 +1,9 @@
 //! How the forwarder resumes a connection (`spec/resumption.md`).
 
 use super::{Rig, address, frame};
+use pico_core::agent::BearerToken;
 use pico_core::host::{Action, Fault, Input};
 use pico_core::id::ConnId;
-use pico_core::internal::agent::Token;
 use pico_core::internal::forward::{Failure, Message, Report};
 use pico_sim::laws::forward::{accept_handshake, options};
 use std::time::Duration;
@@ -204,7 +204,7 @@ fn a_rejected_token_can_be_replaced_for_a_short_time() {
     let (mut rig, client, conn) = Rig::resumable();
     rig.input(Input::Lost { conn, fault: Fault::Reset });
     for (token, is_reset) in [("old", false), ("new", true)] {
-        rig.input(Input::Letter(Message::Token(Token(token.into()))));
+        rig.input(Input::Letter(Message::Token(BearerToken(token.into()))));
         let node = rig.redial_after(5 * SECOND);
         assert!(String::from_utf8(rig.flush(node)).unwrap().contains(&format!("Bearer {token}")));
         rig.refuse(node, 401, "unauthenticated");

@@ -6,7 +6,8 @@ mod queue;
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::thread::{lock, spawn};
-use pico_core::internal::passwords::{PasswordCheck, PasswordHash, PasswordResult, Scheme};
+use pico_core::endpoints::PasswordCheck;
+use pico_core::internal::passwords::{PasswordHash, PasswordResult, Scheme};
 use queue::Queue;
 use std::sync::{Arc, Mutex};
 

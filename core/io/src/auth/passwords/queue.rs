@@ -1,7 +1,7 @@
 //! The order in which password hashes are computed.
 
 use pico_core::Instant;
-use pico_core::internal::passwords::PasswordCheck;
+use pico_core::endpoints::PasswordCheck;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 

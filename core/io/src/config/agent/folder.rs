@@ -9,8 +9,8 @@ use crate::log;
 use crate::parse::address::service;
 use crate::parse::file_name::expand_home;
 use crate::parse::yaml::Entry;
-use pico_core::agent::{HostHeader, Listener, Service};
-use pico_core::internal::agent::{ForwardedHost, InProcess, ListenerOptions};
+use pico_core::agent::{HostHeader, Listener, ListenerOptions, Service};
+use pico_core::internal::agent::{ForwardedHost, InProcess};
 use std::path::{Component, Path, PathBuf};
 use std::sync::LazyLock;
 

@@ -2,7 +2,8 @@
 
 use crate::config::value::duration;
 use crate::parse::suggest::keyword;
-use pico_core::internal::agent::{BackendOptions, ForwardedHost, ListenerOptions};
+use pico_core::agent::{BackendOptions, ListenerOptions};
+use pico_core::internal::agent::ForwardedHost;
 use std::time::Duration;
 
 /// The values of `service.forwarded-host` and `service.retry-for`, or a listener's own.

@@ -5,9 +5,8 @@ use crate::driver::process;
 use crate::sys::clock::Clock;
 use pico_core::Wall;
 use pico_core::auth::EndpointPattern;
-use pico_core::endpoints::{Access, EndpointRule};
+use pico_core::endpoints::{Access, Authentication, EndpointRule, Rule};
 use pico_core::internal::agent::PrivateLink;
-use pico_core::internal::rules::{Authentication, Rule};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -88,7 +87,10 @@ impl Gates {
         } else if !matches!(rule.authentication, Authentication::Login(_)) {
             rule.authentication = part.authentication;
         }
-        Some(Rule { methods: part.methods, paths: part.paths, networks: part.networks, ..rule })
+        rule.methods = part.methods;
+        rule.paths = part.paths;
+        rule.networks = part.networks;
+        Some(rule)
     }
 }
 

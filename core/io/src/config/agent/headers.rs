@@ -5,8 +5,10 @@ use crate::config::ConfigErrors;
 use crate::config::key::{Key, key};
 use crate::config::listener_item::ListenerItem;
 use crate::parse::yaml::is_headers;
-use pico_core::internal::agent::{HeaderRule, HeaderRules, ListenerOptions};
-use pico_core::internal::rules::{Authentication, clean};
+use pico_core::agent::ListenerOptions;
+use pico_core::endpoints::Authentication;
+use pico_core::internal::agent::{HeaderRule, HeaderRules};
+use pico_core::internal::rules::clean;
 
 /// Adds a rule to the list that the key `name` selects. A JSON array holds several rules, for an
 /// environment variable, and an empty text clears the list.

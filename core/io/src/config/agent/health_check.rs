@@ -4,7 +4,7 @@ use super::Agent;
 use crate::config::key::{Key, key};
 use crate::config::listener_item::ListenerItem;
 use crate::config::value::{count, positive};
-use pico_core::internal::agent::{HealthCheck, HealthProbe};
+use pico_core::agent::{HealthCheck, HealthProbe};
 
 /// The configured health check of a service. Its timing can be set while it is off, because a
 /// listener can turn it on.

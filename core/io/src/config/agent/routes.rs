@@ -8,9 +8,8 @@ use crate::config::{ConfigErrors, Refusal};
 use crate::parse::address::service;
 use crate::parse::yaml::{Entry, ROUTES};
 use draft::Draft;
-use pico_core::agent::{Protocol, Service};
+use pico_core::agent::{PathPrefix, Protocol, RouteOptions, Service};
 use pico_core::endpoints::EndpointRule;
-use pico_core::internal::agent::{PathPrefix, RouteOptions};
 use std::collections::BTreeMap;
 
 /// The routes of an agent's listeners.

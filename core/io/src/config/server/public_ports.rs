@@ -4,7 +4,7 @@ use super::Server;
 use crate::config::ConfigErrors;
 use crate::config::value::address;
 use crate::driver::process::ephemeral_ports;
-use pico_core::internal::server::PortRange;
+use pico_core::node::PortRange;
 
 /// Parses `20000-29999`, `:20000-29999` or `10.0.0.1:20000-29999`. An empty text disables the ports.
 pub(super) fn parse(text: &str) -> Result<Option<PortRange>, String> {

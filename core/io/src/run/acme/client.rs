@@ -15,7 +15,8 @@ use crate::sys::thread::spawn;
 use crate::transport::tls::ManagedCertificate;
 use pico_core::internal::acme::{ExternalAccount, Input, Manager, Method, Options};
 use pico_core::internal::certificates::{AcmeClient, Action, Names, ToAcme};
-use pico_core::internal::server::{Message, Node, ToNode};
+use pico_core::internal::server::ToNode;
+use pico_core::node::{ControlPlane, Message};
 use pico_core::{Machine as _, Seed};
 use std::collections::BTreeMap;
 use std::mem;
@@ -58,7 +59,7 @@ impl Client {
         server: &Server,
         (clock, seed): (Clock, &Seed),
         outputs: Outputs,
-        node: &Node,
+        node: &ControlPlane,
     ) -> Self {
         let settings = server.acme.clone().expect("only a node with ACME settings has a plan");
         let mut options = Options::new(settings.directory.clone(), server.node.node_id.clone());

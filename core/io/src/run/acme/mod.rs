@@ -18,7 +18,7 @@ pub(super) use client::Event;
 use dns::DnsServer;
 use dns_port::DnsPort;
 use pico_core::Seed;
-use pico_core::internal::server::{Message, Node};
+use pico_core::node::{ControlPlane, Message};
 use std::io;
 use std::sync::mpsc::{Receiver, Sender, channel};
 use std::sync::{Mutex, PoisonError};
@@ -64,7 +64,7 @@ impl Plan {
         server: &Server,
         (clock, seed): (Clock, &Seed),
         (post, watcher): (Post<Message>, Option<Watcher>),
-        node: &Node,
+        node: &ControlPlane,
     ) -> io::Result<Running> {
         let events = self.events;
         let receiver = self.receiver.into_inner().unwrap_or_else(PoisonError::into_inner);

@@ -14,11 +14,10 @@ use crate::driver::mail::Post;
 use crate::log;
 use crate::transport::wire::Wires;
 use file::WatchedFile;
-use pico_core::endpoints::Users;
+use pico_core::agent::{BearerToken, ListenerOptions, Message};
+use pico_core::endpoints::{Authentication, Users};
 use pico_core::host::Address;
-use pico_core::internal::agent::{ListenerOptions, Message, Token};
 use pico_core::internal::passwords::is_same_list;
-use pico_core::internal::rules::Authentication;
 use profiles::Profiles;
 use std::collections::BTreeMap;
 use std::io;
@@ -124,7 +123,7 @@ impl Reloader {
         } else if self.token.differs(&agent) {
             self.token = TokenSource::watch(&agent, &self.post).map_err(|why| why.to_string())?;
             if let Some(token) = self.token.token.clone() {
-                self.post.send_to_workers(Message::Token(Token(token)));
+                self.post.send_to_workers(Message::Token(BearerToken(token)));
             }
         }
         self.gates.clone_from(&agent.gates);

@@ -3,9 +3,8 @@
 
 use crate::transport::tls::ClientTls;
 use crate::transport::wire::{DialProfile, Wires};
-use pico_core::agent::Protocol;
+use pico_core::agent::{ListenerOptions, Protocol};
 use pico_core::host::Wire;
-use pico_core::internal::agent::ListenerOptions;
 use std::collections::BTreeMap;
 
 /// The TLS profiles that the workers can dial. Equal settings share one profile, and a profile is

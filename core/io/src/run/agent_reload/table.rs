@@ -1,7 +1,7 @@
 //! The listeners of a running agent, and their differences from a new configuration.
 
+use pico_core::agent::{ListenerId, ListenerOptions};
 use pico_core::id::WorkerId;
-use pico_core::internal::agent::{ListenerId, ListenerOptions};
 use pico_core::routing::EndpointId;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
@@ -113,7 +113,7 @@ mod tests {
     use super::Difference::{Added, Changed, Removed};
     use super::*;
     use pico_core::agent::Service;
-    use pico_core::internal::agent::TcpOptions;
+    use pico_core::agent::TcpOptions;
 
     fn entry(endpoint: &str, port: u16) -> Entry {
         let service = Service { host: "localhost".into(), port };

@@ -1,6 +1,6 @@
 //! Forwards the connections to local ports.
 
-use pico_core::internal::agent::Token;
+use pico_core::agent::BearerToken;
 use pico_core::internal::forward::Message;
 use pico_core::routing::EndpointId;
 use pico_io::config::Forward;
@@ -84,7 +84,7 @@ pub(super) fn watch_token(config: &Forward, post: &Post<Message>) -> io::Result<
         if let Ok(token) = secret::token("token-file", &file)
             && current.as_ref() != Some(&token)
         {
-            post.send_to_workers(Message::Token(Token(token.clone())));
+            post.send_to_workers(Message::Token(BearerToken(token.clone())));
             current = Some(token);
         }
         POLL_INTERVAL

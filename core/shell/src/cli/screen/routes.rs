@@ -1,7 +1,7 @@
 //! The lines and events that list the path routes of listeners.
 
 use super::{json, url};
-use pico_core::internal::agent::{ListenerOptions, RouteOptions};
+use pico_core::agent::{ListenerOptions, RouteOptions};
 use serde_json::json;
 
 /// Formats one line for each route. The lines name the endpoint if the agent has `many` listeners.

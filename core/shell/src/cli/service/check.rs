@@ -11,7 +11,7 @@ use crate::cli::expose::{self, Form};
 use crate::cli::watch::Watch;
 use crate::cli::{cert::quoted, daemon, forward};
 use clap::ArgMatches;
-use pico_core::internal::agent::ListenerOptions;
+use pico_core::agent::ListenerOptions;
 use pico_io::config::{
     AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting, Warning, positive,
 };

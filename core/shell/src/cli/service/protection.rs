@@ -1,8 +1,8 @@
 //! Detects an installation that would admit clients whom an installed service rejects.
 
 use super::record::Record;
-use pico_core::internal::agent::ListenerOptions;
-use pico_core::internal::rules::Authentication;
+use pico_core::agent::ListenerOptions;
+use pico_core::endpoints::Authentication;
 use pico_io::config::{AGENT_KEYS, SERVER_KEYS, Setting};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;

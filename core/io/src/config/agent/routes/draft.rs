@@ -7,8 +7,8 @@ use crate::config::tls::{file, name};
 use crate::config::value::flag;
 use crate::parse::suggest::unknown;
 use crate::transport::tls::ClientTls;
-use pico_core::agent::HostHeader;
-use pico_core::internal::agent::{HeaderRules, PathPrefix};
+use pico_core::agent::{HostHeader, PathPrefix};
+use pico_core::internal::agent::HeaderRules;
 use pico_core::internal::rules::{clean, literal_path};
 
 /// The settings of a route, before they are checked against each other.

@@ -1,10 +1,10 @@
 //! The preface that selects TLS passthrough by server name (`spec/passthrough.md`).
 
 use super::{Facts, Preface, Rejection, Verdict, Wire};
+use pico_core::endpoints::Rules;
 use pico_core::internal::client_hello::{self, HELLO_MAX, Parsed};
 use pico_core::internal::postgres::{self, Opening};
-use pico_core::internal::rules::Rules;
-use pico_core::internal::server::NodeConfig;
+use pico_core::node::NodeConfig;
 use pico_core::routing::PublicUrl;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};

@@ -1,0 +1,85 @@
+//! A node: the server to which agents and clients connect.
+//!
+//! These are the state machines that `pico server` and the simulator run. Create them from one
+//! [`NodeConfig`]. Each is a [`Host`](crate::host::Host), so one driver can run all of them, on one
+//! thread or on one thread each. The [`host`](crate::host) module lists the duties of a driver.
+//!
+//! | State machine | Number | [`Address`](crate::host::Address) | Listening sockets |
+//! | --- | --- | --- | --- |
+//! | [`ControlPlane`] | One | `Node` | The UDP socket of the gossip port |
+//! | [`Worker`] | [`NodeConfig::workers`] | `Worker(id)` | All TCP ports, including the gossip port |
+//! | [`Verifier`] | One, if a port requires tokens | `Verifier` | None |
+//!
+//! # Messages
+//!
+//! The state machines share no memory that changes, and exchange opaque [`Message`]s instead. For
+//! each [`Action::Letter`](crate::host::Action::Letter), the driver does one of two things:
+//!
+//! - If the message is a [`Message::Driver`], the driver performs that [`DriverRequest`], such as a
+//!   write to storage.
+//! - Otherwise the driver passes the message to the addressed state machine of the same node, as
+//!   [`Input::Letter`](crate::host::Input::Letter). It must not drop or reorder messages.
+//!
+//! # Ports
+//!
+//! | [`Port`](crate::host::Port) | Peers |
+//! | --- | --- |
+//! | `Proxy` | Clients. A request names its endpoint in the first label of `Host`, as in `shop.example.com`, or in the header `x-pico-endpoint`. |
+//! | `Upstream` | Agents |
+//! | `Gossip` | Other nodes, over both TCP and UDP at the address in the gossip settings |
+//! | `Admin` | Operators and load balancers. `GET /ready` returns 200 once the node has joined its cluster. |
+//!
+//! By default, no port requires a token, so anybody who can reach the upstream port can register
+//! any endpoint. Set [`NodeConfig::token_ports`] on a network that you do not trust.
+//!
+//! # Clusters
+//!
+//! Give each node its own name, instance ID and [`Seed`](crate::Seed), and list the gossip address
+//! of at least one other node in [`Membership::join`]. The nodes then learn each other's endpoints
+//! by [gossip](crate::gossip), and [`ControlPlane::routes`] shows what a node has learned. A
+//! worker forwards a request to another node over a *link*, which it dials with
+//! [`Wire::Cluster`](crate::host::Wire::Cluster).
+//!
+//! Without cluster keys, links are plain TCP. Such nodes route requests, but a cluster of several
+//! refuses to create tenants and managed rules, because it would have to send secrets unencrypted.
+//!
+//! With keys in the gossip settings, the control plane encrypts its datagrams, and relies on the
+//! driver to **authenticate and encrypt every TCP connection of the gossip port**. A node trusts
+//! all peers on that port. Pico's driver uses Noise, as `spec/link.md` specifies. If all nodes have
+//! your driver, it can use mutual TLS instead. Never reuse a seed, from which the nonces of
+//! encrypted datagrams are derived.
+//!
+//! # Tenants and managed rules
+//!
+//! The admin port serves the management API (`spec/management.md`). For example, `PUT /rules/shop`
+//! with the body `{"methods": ["GET"]}` restricts an endpoint on all nodes. Changes require an
+//! operator's token, so add the admin port to [`NodeConfig::token_ports`], run a [`Verifier`], and
+//! answer [`DriverRequest::CheckToken`]. To keep the changes across restarts, set
+//! [`NodeConfig::storage`].
+//!
+//! # What the shell adds
+//!
+//! Automatic certificates, browser login, the webhook and TLS passthrough need the TLS and HTTP
+//! clients of Pico's own driver, so [`NodeConfig`] has no documented fields for them. To use them
+//! on another async runtime, implement `Platform` of the `pico-shell` crate.
+//!
+//! That crate also renders the dashboard, `/metrics` and the lists of nodes, endpoints and tunnels.
+//! These routes return 404 unless you call `pico_shell::config::enable_admin_pages`.
+//!
+//! # Example
+//!
+//! This program runs a node and an agent on one thread, with the sockets of the standard library.
+//!
+#![doc = concat!("```no_run\n", include_str!("../examples/std_net.rs"), "```")]
+
+pub use crate::access::auth::claims::TokenClaims;
+pub use crate::cluster::records::Batch as RecordBatch;
+#[doc(inline)]
+pub use crate::server::config::{NodeConfig, PortRange, Rebalance};
+pub use crate::server::domains::{Answer as DomainRecords, Lookup as DomainLookup};
+pub use crate::server::message::{Message, ToDriver as DriverRequest};
+#[doc(inline)]
+pub use crate::server::node::{Membership, Node as ControlPlane};
+pub use crate::server::stored_state::{DamagedState, StoredState};
+pub use crate::server::verifier::{TokenCheck, Verifier};
+pub use crate::server::worker::Worker;

@@ -1,0 +1,128 @@
+//! The messages between a node and its driver.
+
+use super::{Message, ToNode, ToVerifier, ToWorker};
+use crate::access::auth::claims::TokenClaims;
+use crate::access::endpoints::Rules;
+use crate::access::endpoints::passwords::PasswordCheck;
+use crate::basics::prelude::*;
+use crate::cluster::gossip::Ring;
+use crate::cluster::history::Delivery;
+use crate::cluster::records::Batch;
+use crate::interface::host::Action;
+use crate::interface::host::recipient::Recipient;
+use crate::server::acme_client::ToAcme;
+use crate::server::domains::{Answer, Lookup};
+use crate::server::login;
+use crate::server::snapshot::Snapshot;
+use crate::server::verifier::TokenCheck;
+
+/// Work that a node needs from its driver, because the work is slow or needs I/O.
+///
+/// The driver can respond immediately, or later from another thread. Ignore the variants that this
+/// page does not list: a node depends on those only if its configuration enables their feature.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub enum ToDriver {
+    /// Write records to durable storage, and respond with [`Message::stored`]. A node requests this
+    /// only if [`NodeConfig::storage`](crate::node::NodeConfig::storage) is set.
+    ///
+    /// Write the batches in order. The last one can arrive just before the control plane finishes,
+    /// so complete it before the process exits.
+    Store(Batch),
+    /// Decide whether a token is genuine, and respond with [`Message::token_checked`]. Always
+    /// respond, because requests wait for the result.
+    CheckToken(Box<TokenCheck>),
+    /// Compare a password with its hash, and respond with [`Message::password_checked`]. Without a
+    /// response, the client's request times out and is refused.
+    CheckPassword(Box<PasswordCheck>),
+    /// Query the DNS records of a custom domain, and respond with [`Message::domain_looked_up`].
+    /// Without a response, the domain stays unverified.
+    LookUpDomain(Box<Lookup>),
+    /// A message to the ACME client.
+    #[doc(hidden)]
+    Acme(ToAcme),
+    /// Redeem a code at the login provider, and respond with [`ToWorker::CodeRedeemed`].
+    #[doc(hidden)]
+    RedeemCode(Box<login::Redemption>),
+    /// Log an event of a login.
+    #[doc(hidden)]
+    LogLogin(Box<login::Notice>),
+    /// Send this request to the webhook's receiver, and report the result to the history.
+    #[doc(hidden)]
+    Webhook(Box<Delivery>),
+    /// Select TLS passthrough for new connections by the rules of this snapshot.
+    #[doc(hidden)]
+    PassthroughRules(Arc<Snapshot>),
+}
+
+impl ToDriver {
+    /// Returns the action that sends this message.
+    pub(crate) fn send(self) -> Action<Message> {
+        let recipient = match self {
+            Self::Store(_) => Recipient::Storage,
+            Self::CheckToken(_) => Recipient::Tokens,
+            Self::CheckPassword(_) => Recipient::Passwords,
+            Self::LookUpDomain(_) => Recipient::Resolver,
+            Self::Acme(_) => Recipient::Acme,
+            Self::RedeemCode(_) | Self::LogLogin(_) => Recipient::Login,
+            Self::Webhook(_) => Recipient::Webhook,
+            Self::PassthroughRules(_) => Recipient::Preface,
+        };
+        let to = recipient.address();
+        debug_assert_eq!(Recipient::at(to), Some(recipient), "missing from `Recipient::ALL`");
+        Action::Letter { to, letter: Message::Driver(self) }
+    }
+}
+
+/// # Messages to the control plane
+impl Message {
+    /// Starts a graceful shutdown of the whole node. The control plane and each worker end it with
+    /// [`Action::Done`].
+    pub const fn drain() -> Self {
+        Self::Node(ToNode::Drain)
+    }
+
+    /// Replaces the rules with which the node has started. Those of the management API remain.
+    pub fn set_rules(rules: Rules) -> Self {
+        Self::Node(ToNode::Rules(Arc::new(rules)))
+    }
+
+    /// Replaces the keys of gossip datagrams. A node that has started without keys ignores this.
+    pub const fn set_cluster_keys(keys: Ring) -> Self {
+        Self::Node(ToNode::ClusterKeys(keys))
+    }
+
+    /// Reports whether the records of a [`ToDriver::Store`] are durable. After a failure, the node
+    /// retries with a batch that replaces all stored records.
+    pub const fn stored(success: bool) -> Self {
+        Self::Node(ToNode::Stored(success))
+    }
+
+    /// Reports the result of a [`ToDriver::LookUpDomain`].
+    pub fn domain_looked_up(lookup: &Lookup, records: Answer) -> Self {
+        Self::Node(ToNode::DomainLookedUp(lookup.id, Box::new(records)))
+    }
+}
+
+/// # Messages to the verifier
+impl Message {
+    /// Reports the result of a [`ToDriver::CheckToken`]: the token's claims, or `None` if the token
+    /// is not genuine or is meant for another port.
+    pub fn token_checked(check: Box<TokenCheck>, claims: Option<TokenClaims>) -> Self {
+        Self::Verifier(ToVerifier::TokenChecked(check, claims.map(Box::new)))
+    }
+
+    /// Makes the node check all tokens in use again, because the driver's keys have changed. Send
+    /// this after the results that are based on the previous keys.
+    pub const fn recheck_tokens() -> Self {
+        Self::Verifier(ToVerifier::VerifyAgain)
+    }
+}
+
+/// # Messages to every worker
+impl Message {
+    /// Reports the result of a [`ToDriver::CheckPassword`]. Deliver a clone to each worker.
+    pub const fn password_checked(check: &PasswordCheck, matches: bool) -> Self {
+        Self::Worker(ToWorker::PasswordChecked(check.result(matches)))
+    }
+}
