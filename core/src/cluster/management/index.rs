@@ -85,7 +85,9 @@ impl Index {
         let active = entry.and_then(|Entry { object, created, .. }| {
             let scope = object.as_ref()?.effective_scope();
             let endpoints = object.as_ref()?.patterns().flat_map(EndpointPattern::parse).collect();
-            let Credential { hash, plain_names, expires, issued, .. } = object?;
+            // An edited backup can list `*` as an endpoint, which must not cover other tenants' names.
+            let plain_names = object.as_ref()?.patterns().any(|pattern| pattern == "*");
+            let Credential { hash, expires, issued, .. } = object?;
             let issued = issued.unwrap_or(created);
             Some(ActiveCredential { hash, scope, endpoints, plain_names, created, issued, expires })
         });
