@@ -17,11 +17,21 @@ pico_sim::once!(
     unauthenticated_agents_beyond_loopback_cause_a_warning,
     invisible_characters_are_reported_in_every_kind_of_yaml_file,
     secret_given_as_a_file_name_is_not_printed,
+    secret_does_not_become_a_file_name,
+    ordinary_path_is_not_refused_as_a_secret,
     aliases_cannot_expand_a_small_file_but_can_share_a_list,
 );
 
 const KEY: &str = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=";
 const RULE: &str = "- issuer: https://localhost\n  audience: a\n  endpoints: a\n";
+/// Commands whose next argument is a path that Pico creates.
+const CREATING_COMMANDS: [&str; 5] = [
+    "config show server --state-dir",
+    "config show server --cluster.revocations-file",
+    "config show agent --access-log.file",
+    "cert ca --dir",
+    "init example.com --accept-terms --address 127.0.0.1 --web-server none --dir",
+];
 
 /// A directory with a key file, in which commands run.
 struct Folder(&'static Runtime, PathBuf);
@@ -214,6 +224,7 @@ fn secret_given_as_a_file_name_is_not_printed(on: &'static Runtime) {
         let both = "proxy.endpoints-file: rules\nupstream.auth.rules-file: rules";
         results.extend([
             folder.check(&listener, ""),
+            folder.check(both, &format!("- {{endpoint: a, deny-networks-file: {secret:?}}}")),
             folder
                 .check(both, &format!("- {{endpoint: a, access: basic, users-file: {secret:?}}}")),
             folder.check(both, &format!("{RULE}  keys: {secret:?}\n{RULE}  keys-ca: {secret:?}")),
@@ -223,6 +234,43 @@ fn secret_given_as_a_file_name_is_not_printed(on: &'static Runtime) {
             assert!(!errors.contains("c2VjcmV0"), "{errors}");
         }
     }
+}
+
+fn secret_does_not_become_a_file_name(on: &'static Runtime) {
+    let folder = Folder::new(on, "created-secrets");
+    for secret in [
+        KEY,
+        &"0f".repeat(32),
+        "c2V/cmV0c2Vj/mV0c2VjcmV0c2VjcmV0c2VjcmV0c2U=",
+        "eyJhbGciOiJIUzI1NiJ9.e30.c2VjcmV0",
+        "ghp_16C7e42F292c6912E7710c838347Ae",
+        "ann:sesame",
+    ] {
+        for command in CREATING_COMMANDS {
+            let arguments: Vec<_> = command.split(' ').chain([secret]).collect();
+            let (code, errors) = folder.run(&arguments, &[]);
+            assert!(code == 2 && errors.contains("not shown"), "{arguments:?}: {errors}");
+            assert!(!errors.contains(secret), "{errors}");
+        }
+    }
+    assert_eq!(fs::read_dir(&folder.1).unwrap().count(), 1);
+}
+
+fn ordinary_path_is_not_refused_as_a_secret(on: &'static Runtime) {
+    for command in CREATING_COMMANDS {
+        let folder = Folder::new(on, "ordinary");
+        for path in ["volume1/DATA/HomeLab-VPS/NAS/Pico", "Backup20270102030405", "at-03:04:05"] {
+            let arguments: Vec<_> = command.split(' ').chain([path]).collect();
+            let (code, errors) = folder.run(&arguments, &[]);
+            assert_eq!(code, 0, "{arguments:?}: {errors}");
+        }
+    }
+    // A missing file in an existing directory is reported by name, whatever the path looks like.
+    let folder = Folder::new(on, "ordinary");
+    let missing = folder.1.join("SSD1/AppData/NAS/".repeat(9)).join("token");
+    let missing = missing.to_str().unwrap();
+    let (code, errors) = folder.run(&["token", "show", missing], &[]);
+    assert!(code == 2 && errors.contains(missing), "{errors}");
 }
 
 fn aliases_cannot_expand_a_small_file_but_can_share_a_list(on: &'static Runtime) {

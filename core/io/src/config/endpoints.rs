@@ -147,7 +147,7 @@ impl UsersPath {
 impl Parsed {
     /// Loads the denied networks of the next rule, from a path relative to the directory of `file`.
     fn add_denylist(&mut self, file: &Path, named: &str) -> Result<(), String> {
-        let path = file.parent().unwrap_or(Path::new("")).join(named);
+        let path = file_name::resolve(file.parent().unwrap_or(Path::new("")), named.as_ref())?;
         if !self.denylists.contains_key(&path) {
             self.denylists.insert(path.clone(), (denylist::open(path.clone())?, Vec::new()));
         }

@@ -59,6 +59,17 @@ impl Declaration {
 
 type Set<S> = fn(&mut S, &str) -> Result<(), String>;
 
+/// Whether a command opens the files that its configuration names, which must then exist.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum InputFiles {
+    #[default]
+    Opened,
+    Ignored,
+}
+
+/// The keys that name a file that Pico creates.
+pub const WRITTEN_FILES: [&str; 2] = ["cluster.revocations-file", "access-log.file"];
+
 /// All configuration keys of one command, such as `pico server`.
 pub struct Keys<S: 'static> {
     /// The keys, in groups under a topic heading. `--help` and the reference merge groups that have
@@ -123,7 +134,7 @@ impl<S> Key<S> {
 
     /// Rejects a value that must not reach `set`: a misplaced secret, which later messages
     /// would repeat, or a security setting that consists of whitespace.
-    pub(super) fn screen(&self, text: &str) -> Result<(), String> {
+    pub(super) fn screen(&self, text: &str, files: InputFiles) -> Result<(), String> {
         if self.is_guard() && !text.is_empty() && text.trim().is_empty() {
             return Err("expected a value, not only whitespace".into());
         }
@@ -132,8 +143,11 @@ impl<S> Key<S> {
         }
         if matches!(self.placeholder(), "FILE" | "DIR") {
             let paths = if self.is_list() { text.split(',').collect() } else { vec![text] };
+            let is_created = self.placeholder() == "DIR" || WRITTEN_FILES.contains(&self.name);
+            let must_exist = files == InputFiles::Opened && !is_created;
+            let check = if must_exist { file_name::check } else { file_name::check_new };
             for path in paths {
-                file_name::check(Path::new(path.trim_matches(' ')))?;
+                check(Path::new(path.trim_matches(' ')))?;
             }
         }
         Ok(())

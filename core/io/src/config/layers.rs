@@ -3,7 +3,7 @@
 
 use super::empty::Empty;
 use super::ignored::misnamed_variable;
-use super::key::{Key, Keys};
+use super::key::{InputFiles, Key, Keys};
 use super::listener_item::ListenerItem;
 use super::profile::adopt_invite_cas;
 use super::{ConfigErrors, ProfileInUse, Refusal, Selection, UNAVAILABLE};
@@ -40,6 +40,7 @@ pub struct Sources {
     /// The profile that supplies the server if no other source does.
     pub(super) profile: Option<Selection>,
     pub(super) supplied_tls: SuppliedTls,
+    pub(super) files: InputFiles,
 }
 
 impl Sources {
@@ -189,7 +190,7 @@ impl<S> Keys<S> {
         let mut layers = Layers { doubtful: sources.warnings, ..Layers::default() };
         layers.supplied_tls = sources.supplied_tls;
         if let Some(path) = &sources.file {
-            self.load_file(settings, path, &mut layers, errors);
+            self.load_file(settings, path, sources.files, &mut layers, errors);
         }
         for name in sources.unsupported {
             errors.add(format!("{name} {UNAVAILABLE}"));
@@ -208,7 +209,7 @@ impl<S> Keys<S> {
                          security setting"
                         .into())
                 } else {
-                    key.screen(text).and_then(|()| (key.set)(settings, text))
+                    key.screen(text, sources.files).and_then(|()| (key.set)(settings, text))
                 };
                 errors.take(applied.map_err(|why| format!("{}: {why}", given.from)));
             }
@@ -234,7 +235,9 @@ impl<S> Keys<S> {
     where
         S: Default,
     {
-        let (mut settings, mut errors) = (S::default(), ConfigErrors::default());
+        let mut settings = S::default();
+        let mut errors = ConfigErrors::default();
+        let sources = Sources { files: InputFiles::Ignored, ..sources };
         let layers = self.load(&mut settings, sources, &mut errors);
         errors.finish().map(|()| (settings, self.settings(&layers)))
     }
@@ -245,7 +248,7 @@ impl<S> Keys<S> {
         S: Default,
     {
         let key = self.find(name).ok_or_else(|| self.unknown_key(name))?;
-        key.screen(text).and_then(|()| (key.set)(&mut S::default(), text))
+        key.screen(text, InputFiles::Opened).and_then(|()| (key.set)(&mut S::default(), text))
     }
 
     /// Completes `layers.blank`, which so far has the keys without any value in the file.
@@ -277,6 +280,7 @@ impl<S> Keys<S> {
         &self,
         settings: &mut S,
         path: &str,
+        files: InputFiles,
         layers: &mut Layers,
         errors: &mut ConfigErrors,
     ) {
@@ -301,7 +305,7 @@ impl<S> Keys<S> {
                 wrong.push((entry.at, format!("{name}: {why}")));
                 continue;
             }
-            match key.screen(&entry.text).and_then(|()| (key.set)(settings, &entry.text)) {
+            match key.screen(&entry.text, files).and_then(|()| (key.set)(settings, &entry.text)) {
                 Ok(()) => {}
                 // If the value is invalid only because its environment variables expanded to
                 // nothing, treat the key as unset, so that the default applies.
@@ -324,7 +328,7 @@ impl<S> Keys<S> {
                 let Some(key) = self.find(&format!("service.{}", entry.name)) else { return true };
                 key.expand(&mut entry.text);
                 let named = |why| (entry.at, format!("{}: {why}", entry.name));
-                key.screen(&entry.text).map_err(|why| wrong.push(named(why))).is_ok()
+                key.screen(&entry.text, files).map_err(|why| wrong.push(named(why))).is_ok()
             });
         }
         for Blank { name, at, in_listener } in document.blank {

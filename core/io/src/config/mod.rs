@@ -36,6 +36,7 @@ pub use agent::Agent;
 pub use agent::{AdminAddress, Folder, Gates, listener, read_token, tcp_listener, udp_listener};
 #[cfg(all(unix, feature = "cli"))]
 pub use cluster::Cluster;
+pub use key::WRITTEN_FILES;
 #[cfg(feature = "cli")]
 pub use kind::Kind;
 pub use layers::{Setting, Sources};

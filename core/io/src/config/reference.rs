@@ -167,8 +167,9 @@ another value.
 Values marked as secret never appear in `pico config show`, logs or error messages. Put each \
 secret in its own file to keep it out of the configuration file and the process list.
 
-A `FILE` that does not exist and looks like a key, a token or `name:password` is rejected without \
-being shown. To create a file with such a name, write `./` before the name.
+If a `FILE` is missing and its name looks like a secret, the error omits the name. Pico does not \
+create a file or directory whose path has the format of a key, a token or `name:password`, unless \
+you write `./` before the name.
 ";
 
 const LOCAL_PORTS: &str = "

@@ -10,7 +10,7 @@ pub(super) fn command() -> Command {
     let folder = Arg::new(FOLDER)
         .value_name("DIR")
         .value_hint(ValueHint::DirPath)
-        .value_parser(super::path_parser())
+        .value_parser(super::new_path_parser())
         .required(true)
         .help("Directory to write the man pages to");
     Command::new("man")

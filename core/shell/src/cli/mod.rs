@@ -299,7 +299,13 @@ fn without_secret(error: &clap::Error) -> Option<String> {
         .then(|| "unexpected argument that looks like a secret (not shown); see pico --help".into())
 }
 
-/// Returns the parser for an argument that names a file or directory.
+/// Returns the parser for an argument that names a file or directory that the command may create.
+fn new_path_parser() -> impl TypedValueParser<Value = PathBuf> {
+    PathBufValueParser::new()
+        .try_map(|path| file_name::check_new(&path).map(|()| file_name::expand_home(&path)))
+}
+
+/// Returns the parser for an argument that names an existing file or directory.
 fn path_parser() -> impl TypedValueParser<Value = PathBuf> {
     PathBufValueParser::new()
         .try_map(|path| file_name::check(&path).map(|()| file_name::expand_home(&path)))

@@ -29,7 +29,7 @@ pub(super) fn command() -> Command {
     let dir = option(DIR, "DIR", "Directory for the CA, certificate and key files")
         .value_hint(ValueHint::DirPath)
         .default_value(CURRENT_DIR)
-        .value_parser(super::path_parser());
+        .value_parser(super::new_path_parser());
     let days = option(DAYS, "NUMBER", "Validity period in days")
         .default_value("365")
         .value_parser(value_parser!(u64).range(1..=825));

@@ -53,7 +53,7 @@ pub(super) fn command() -> Command {
             domain.help("Domain of the server; endpoints get the names under it"),
             option(DIR, "DIR", "Directory for the files; /etc/pico sets up the systemd service")
                 .value_hint(ValueHint::DirPath)
-                .value_parser(super::path_parser())
+                .value_parser(super::new_path_parser())
                 .default_value("."),
             flag(ACCEPT_TERMS, "Agree to the CA's terms of service").alias("acme.accept-terms"),
             option(ADDRESS, "IP", "Public address for the DNS records [default: detected]")

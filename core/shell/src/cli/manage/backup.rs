@@ -4,7 +4,7 @@ use super::backup_file::{self, Writer};
 use super::requests::{call, collect_warnings, parse, warn, warnings};
 use super::{action, operand, output};
 use crate::cli::admin::Session;
-use crate::cli::{flag, path_parser};
+use crate::cli::{flag, new_path_parser, path_parser};
 use clap::{ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use http::Method;
@@ -26,12 +26,13 @@ use std::sync::Arc;
 type Required = BTreeMap<(Kind, Arc<[u8]>), u64>;
 
 pub(super) fn commands() -> [Command; 2] {
-    let file =
-        |help| operand("file", help).value_parser(path_parser()).value_hint(ValueHint::FilePath);
+    let file = |help| operand("file", help).value_hint(ValueHint::FilePath);
     let force = flag("force", "Replace the file even if it has data that the node lacks");
-    let save = [file("File to write, or - for standard output"), force];
+    let save =
+        [file("File to write, or - for standard output").value_parser(new_path_parser()), force];
     let check = flag("check", "Only verify the file, without contacting a node");
-    let restore = [file("File from pico backup, or - for standard input"), check];
+    let restore =
+        [file("File from pico backup, or - for standard input").value_parser(path_parser()), check];
     [
         action("backup", "Save a running cluster's state to a file", save).after_help(HELP),
         action("restore", "Merge a backup into a running cluster", restore).after_help(HELP),

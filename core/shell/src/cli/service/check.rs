@@ -13,7 +13,8 @@ use crate::cli::{cert::quoted, daemon, forward};
 use clap::ArgMatches;
 use pico_core::agent::ListenerOptions;
 use pico_io::config::{
-    AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting, Warning, positive,
+    AGENT_KEYS, Agent, FORWARD_KEYS, Forward, Kind, Refusal, Selection, Setting, WRITTEN_FILES,
+    Warning, positive,
 };
 use pico_io::log;
 use pico_io::run::Failure;
@@ -283,5 +284,3 @@ fn require_access(directory: &Path) -> Result<(), Refusal> {
 /// The endings of the keys that name a file or a directory.
 const FILE_KEYS: [&str; 8] =
     ["file", "error-page", "-dir", "tls.cert", "tls.key", "-cas", "-ca", "tls.crl"];
-/// The keys that name a file that Pico creates.
-const WRITTEN_FILES: [&str; 2] = ["cluster.revocations-file", "access-log.file"];

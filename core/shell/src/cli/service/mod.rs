@@ -22,7 +22,7 @@ pub(super) use account::is_root;
 pub(super) use status::{server_config, using_profile};
 pub(super) use step::write_public;
 
-use super::{flag, option, path_parser};
+use super::{flag, new_path_parser, option, path_parser};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use pico_io::config::Refusal;
 use pico_io::run::Failure;
@@ -138,7 +138,7 @@ fn manager_flags() -> [Arg; 4] {
         option(MANAGER, "MANAGER", "Service manager; another system's requires --dry-run")
             .value_parser([systemd::NAME, launchd::NAME, windows::NAME]),
         // For tests, which also replace the manager's programs.
-        option(ROOT, "DIR", "Prefix of all paths").value_parser(path_parser()).hide(true),
+        option(ROOT, "DIR", "Prefix of all paths").value_parser(new_path_parser()).hide(true),
     ]
 }
 
