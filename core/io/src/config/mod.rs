@@ -27,6 +27,7 @@ mod reference;
 mod server;
 mod tls;
 pub(crate) mod users;
+pub mod validate;
 mod value;
 
 pub use crate::log::warning::Warning;

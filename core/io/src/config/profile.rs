@@ -1,9 +1,9 @@
 //! Profiles: the servers that the user has logged in to (`spec/profiles.md`).
 
-use super::ConfigErrors;
 use super::empty::CONFIG;
 use super::key::Keys;
 use super::layers::{Assignment, Layers};
+use super::{ConfigErrors, validate};
 use crate::parse::address::split_tls;
 use crate::parse::{file_name, invite, secret};
 use crate::sys::private;
@@ -119,14 +119,19 @@ impl Profiles {
         profile: &Profile,
         root_cas: Option<&str>,
     ) -> Result<PathBuf, String> {
-        let (file, ca_file) = (self.file(name, JSON)?, self.file(name, PEM)?);
-        let created = private::create_directory(&self.directory);
-        created.map_err(|why| format!("cannot create {}: {why}", self.directory.display()))?;
+        let file = self.file(name, JSON)?;
+        let ca_file = self.file(name, PEM)?;
         let ca_name = root_cas.and(ca_file.file_name()).map(PathBuf::from);
         let profile = Profile { root_cas: ca_name, ..profile.clone() };
         let text = serde_json::to_string_pretty(&Stored { version: VERSION, profile });
+        let text = text.map_err(|why| why.to_string())? + "\n";
+        validate::profile(vec![(file.clone(), text.clone())], || self.read(name, &file))
+            .map_err(|why| format!("{why}\nthe profile would be unusable, so it was not saved"))?;
+
+        let created = private::create_directory(&self.directory);
+        created.map_err(|why| format!("cannot create {}: {why}", self.directory.display()))?;
         root_cas.map_or_else(|| remove(&ca_file), |pem| write(&ca_file, pem))?;
-        write(&file, &(text.map_err(|why| why.to_string())? + "\n"))?;
+        write(&file, &text)?;
         Ok(file)
     }
 
@@ -165,8 +170,11 @@ impl Profiles {
 
     /// Reads a profile. Errors never quote the file, which contains tokens.
     pub fn load(&self, name: &str) -> Result<Profile, String> {
-        let file = self.existing(name)?;
-        let text = secret::read(&format!("profile {name}"), &file)?;
+        self.read(name, &self.existing(name)?)
+    }
+
+    fn read(&self, name: &str, file: &Path) -> Result<Profile, String> {
+        let text = secret::read(&format!("profile {name}"), file)?;
         let damaged = || {
             let fix = format!("log in again, or remove it with pico logout {name}");
             format!("{} is not a valid profile; {fix}", file.display())

@@ -6,6 +6,7 @@
 use super::invite::contains_invite;
 use super::secret::TOKEN;
 use super::text::invisible_name;
+use crate::sys::draft;
 use pico_core::gossip::Key;
 use std::path::{Path, PathBuf};
 
@@ -43,7 +44,10 @@ pub(crate) fn expand_text(path: &str) -> String {
 /// Resolves `path` relative to `folder`, and [checks](check) it.
 pub(crate) fn resolve(folder: &Path, path: &Path) -> Result<PathBuf, String> {
     let full = folder.join(expand_home(path));
-    if !full.exists() && looks_secret(&path.to_string_lossy()) {
+    if full.exists() || draft::contents(&full).is_some() {
+        return Ok(full);
+    }
+    if looks_secret(&path.to_string_lossy()) {
         return Err(
             "expected a file name, but no such file was found, and the value looks like a \
                     key, token or password (not shown)"

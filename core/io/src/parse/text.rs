@@ -1,5 +1,6 @@
 //! Reads text files in the encodings that editors commonly produce.
 
+use crate::sys::draft;
 use crate::sys::reload::{self, FILE_MAX, is_special, read_all};
 use crate::sys::thread::lock;
 use std::collections::BTreeMap;
@@ -9,11 +10,12 @@ use std::sync::Mutex;
 
 /// Reads and decodes a text file. Fails if it has more than `max_bytes`.
 pub(crate) fn read(file: &Path, max_bytes: u64) -> Result<String, String> {
-    let bytes = match file.to_str().filter(|_| cfg!(windows)) {
+    let bytes = match (draft::contents(file), file.to_str()) {
+        (Some(bytes), _) => read_all(bytes.as_slice(), max_bytes),
         // Windows has no such files, but commands and their documentation use them.
-        Some("/dev/stdin") => read_all(std::io::stdin(), max_bytes),
-        Some("/dev/null") => Ok(Vec::new()),
-        Some(_) | None => File::open(file).and_then(|opened| read_all(opened, max_bytes)),
+        (None, Some("/dev/stdin")) if cfg!(windows) => read_all(std::io::stdin(), max_bytes),
+        (None, Some("/dev/null")) if cfg!(windows) => Ok(Vec::new()),
+        (None, _) => File::open(file).and_then(|opened| read_all(opened, max_bytes)),
     };
     decode(&bytes.map_err(|error| error.to_string())?)
 }

@@ -3,6 +3,7 @@
 pub mod clock;
 mod congestion;
 pub mod console;
+pub(crate) mod draft;
 pub(crate) mod half_open;
 #[cfg(unix)]
 pub(crate) mod hangup;

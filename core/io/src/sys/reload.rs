@@ -137,6 +137,9 @@ impl<T> fmt::Debug for Reloaded<T> {
 /// for the life of the process.
 pub(crate) fn read(file: &Path) -> Result<Vec<u8>, String> {
     static PIPES: Mutex<BTreeMap<PathBuf, Result<Vec<u8>, String>>> = Mutex::new(BTreeMap::new());
+    if let Some(bytes) = super::draft::contents(file) {
+        return Ok(bytes);
+    }
     if !is_special(file) {
         return read_uncached(file);
     }

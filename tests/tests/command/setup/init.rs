@@ -11,6 +11,9 @@ pico_sim::once!(
     a_tilde_in_a_path_is_the_home_directory,
     the_configuration_is_valid_and_secure_from_any_directory,
     nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid,
+    nothing_is_written_if_the_server_would_refuse_it,
+    directory_with_capitals_and_digits_is_accepted,
+    dns_command_can_be_installed_later,
     no_file_is_overwritten,
     nat_and_a_public_ipv6_address_are_detected,
     server_reads_the_configuration_in_its_working_directory,
@@ -79,6 +82,31 @@ fn nothing_is_written_if_terms_are_not_accepted_or_input_is_invalid(on: &'static
         machine.run(&format!("{INIT} --accept-terms {flag} {value}")).refused(flag);
     }
     assert_eq!(fs::read_dir(&machine.directory).unwrap().count(), 0);
+}
+
+fn nothing_is_written_if_the_server_would_refuse_it(on: &'static Runtime) {
+    let machine = Machine::new(on, "init-conflict");
+    for flags in ["--ports 1024-30000", "--ports 20000-20009 --admin.bind-addr 127.0.0.1:20001"] {
+        let run = machine.run(&format!("{INIT} --accept-terms --dir new {flags}"));
+        assert!(!run.refused("proxy.ports").contains("pico.yaml"));
+    }
+    assert_eq!(fs::read_dir(&machine.directory).unwrap().count(), 0);
+}
+
+fn directory_with_capitals_and_digits_is_accepted(on: &'static Runtime) {
+    let machine = Machine::new(on, "init-capitals");
+    // The repetition keeps the share of capitals high, wherever the clone is.
+    let directory = "SSD1/AppData/NAS/".repeat(9);
+    machine.run(&format!("{INIT} --accept-terms --dir {directory}")).ok();
+    machine.run(&format!("config check {directory}pico.yaml")).ok();
+}
+
+fn dns_command_can_be_installed_later(on: &'static Runtime) {
+    let run = Machine::new(on, "init-hook").run(
+        "init example.com --accept-terms --address 127.0.0.1 --web-server none \
+         --acme.dns.command ./hook",
+    );
+    assert!(run.code == Some(0) && run.err.contains("acme.dns.command"), "{run:?}");
 }
 
 fn private_acme_ca_without_the_issuer_ca_flag_causes_a_warning(on: &'static Runtime) {

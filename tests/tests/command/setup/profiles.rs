@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 pico_sim::once!(
+    profile_that_could_not_be_loaded_is_not_saved,
     the_sample_invite_yields_the_sample_profile,
     a_bad_invite_is_refused_without_being_shown,
     profiles_are_listed_switched_and_deleted,
@@ -198,4 +199,12 @@ fn settings_of_another_command_are_reported(on: &'static Runtime) {
     }
     machine.run("tcp 1 --allow user:1").refused("--private");
     machine.run("tcp 1 --basic-auth a:b").refused("--private");
+}
+
+fn profile_that_could_not_be_loaded_is_not_saved(on: &'static Runtime) {
+    let machine = Machine::new(on, "profile-too-large");
+    // The token fits into its own file, but not into a profile.
+    fs::write(machine.path("token"), "a".repeat(64 * 1024)).unwrap();
+    machine.run("login --url https://example.com --token-file token").refused("too large");
+    assert!(!machine.path("config").exists());
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 /// A file to create.
 pub(super) struct NewFile {
     pub(super) name: &'static str,
-    text: String,
+    pub(super) text: String,
     is_secret: bool,
 }
 

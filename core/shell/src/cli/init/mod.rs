@@ -13,7 +13,7 @@ use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint, value_parser};
 use files::NewFile;
 use pico_core::gossip::Key;
 use pico_core::internal::acme::{certificate_name, is_private};
-use pico_io::config::{Refusal, SERVER_KEYS};
+use pico_io::config::{Refusal, SERVER_KEYS, validate};
 use pico_io::driver::process;
 use pico_io::http_client::Url;
 use pico_io::log;
@@ -99,6 +99,8 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
     let names = [FILE_NAME].into_iter().chain(files.iter().map(|file| file.name));
     files::check_absent(&plan.directory, names)?;
     let owner = plan.is_system().then(files::service_user).transpose()?;
+    // This precedes the questions, whose answers are checked as they are given.
+    check_configuration(&plan, &files)?;
     if plan.uses_acme() && !matches.get_flag(ACCEPT_TERMS) {
         ask(&mut plan)?;
     }
@@ -128,6 +130,23 @@ pub(super) fn run(matches: &ArgMatches) -> Result<(), Failure> {
         ));
     }
     Ok(())
+}
+
+/// Loads the configuration as the server will, which finds the conflicts between keys.
+fn check_configuration(plan: &Plan, other_files: &[NewFile]) -> Result<(), Refusal> {
+    let file = plan.directory.join(FILE_NAME);
+    let mut new_files = vec![(file.clone(), plan.configuration())];
+    for other in other_files {
+        new_files.push((plan.directory.join(other.name), other.text.clone()));
+    }
+    let Err(errors) = validate::server(&file, new_files) else { return Ok(()) };
+    let message = errors.join("\n");
+    // The user can install the program after this command, without changing the configuration.
+    if errors.iter().all(|error| error.starts_with(DNS_COMMAND)) {
+        log::write_stderr(&format!("warning: {message}"));
+        return Ok(());
+    }
+    Err(Refusal(format!("{message}\nthe server would not start, so no file was written")))
 }
 
 /// Validates the flags and fills in the defaults.
