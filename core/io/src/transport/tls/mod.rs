@@ -23,6 +23,7 @@ pub use expiry::{Expiry, Urgency, validity};
 pub use files::{ClientAuth, Files};
 pub(crate) use managed::{ManagedCertificate, ManagedCertificates};
 pub(crate) use pair::Summary;
+pub use pem::parse_certificates;
 pub(crate) use rejection::Rejection;
 pub use supplied::SuppliedTls;
 

@@ -1,7 +1,7 @@
 //! A lenient parser for PEM files (RFC 7468). Error messages never quote the file, because it may
 //! contain a private key.
 
-use data_encoding::BASE64;
+use data_encoding::{BASE64, BASE64_NOPAD};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
 /// The certificates, keys and CRLs of a PEM file, in file order.
@@ -16,25 +16,16 @@ impl Pem {
     /// Parses a PEM file, or describes what is wrong with it.
     pub(super) fn read(bytes: &[u8]) -> Result<Self, &'static str> {
         let mut pem = Self::default();
-        let (mut section, mut unsupported) = (None, None);
-        for line in lines(bytes)? {
-            match (&mut section, mark(line)?) {
-                (None, None) => {}
-                (None, Some(Mark::Begin(label))) => section = Some((label, Vec::new())),
-                (Some((_, text)), None) => text.push(line),
-                (Some((label, text)), Some(Mark::End(end))) if *label == end => {
-                    pem.add(label, text)?;
-                    unsupported = unsupported.or_else(|| unsupported_format(label));
-                    section = None;
-                }
-                (None, Some(Mark::End(_))) | (Some(_), Some(_)) => return Err(UNPAIRED),
-            }
-        }
-        if section.is_some() {
-            return Err("the file is truncated: check that it was written completely");
+        let mut unsupported = None;
+        for Section { label, text } in sections(lines(bytes)?)? {
+            pem.add(label, &text)?;
+            unsupported = unsupported.or_else(|| unsupported_format(label));
         }
         let is_empty = pem.certificates.is_empty() && pem.keys.is_empty() && pem.revoked.is_empty();
-        unsupported.filter(|_| is_empty).map_or(Ok(pem), Err)
+        match unsupported {
+            Some(why) if is_empty => Err(why),
+            Some(_) | None => Ok(pem),
+        }
     }
 
     /// Parses a file of CRLs, which may also be a single list in DER.
@@ -52,9 +43,9 @@ impl Pem {
         }
     }
 
-    fn add(&mut self, label: &[u8], text: &[&[u8]]) -> Result<(), &'static str> {
+    fn add(&mut self, label: &[u8], text: &[u8]) -> Result<(), &'static str> {
         // OpenSSL's legacy format (before PKCS #8) marks encryption with a `Proc-Type:` header.
-        if label == b"ENCRYPTED PRIVATE KEY" || text.iter().any(|line| line.contains(&b':')) {
+        if label == b"ENCRYPTED PRIVATE KEY" || text.contains(&b':') {
             return Err(
                 "the private key is encrypted: remove the passphrase with openssl pkey -in OLD \
                  -out NEW",
@@ -66,7 +57,7 @@ impl Pem {
                  openssl x509 -in OLD -out NEW",
             );
         }
-        let der = || BASE64.decode(&text.concat()).map_err(|_| DAMAGED);
+        let der = || BASE64.decode(text).map_err(|_| DAMAGED);
         match label {
             b"CERTIFICATE" | b"X509 CERTIFICATE" => self.certificates.push(der()?.into()),
             b"PRIVATE KEY" => self.keys.push(PrivateKeyDer::Pkcs8(der()?.into())),
@@ -78,6 +69,74 @@ impl Pem {
         }
         Ok(())
     }
+}
+
+/// Returns the certificates of a PEM file, of which there is at least one. The rest of the file
+/// may be unusable, such as a CA's encrypted key.
+pub fn parse_certificates(bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+    let mut certificates = Vec::new();
+    for Section { mut text, .. } in sections(certificate_lines(lines(bytes)?))? {
+        text.retain(|byte| !byte.is_ascii_whitespace());
+        let encoding = if text.ends_with(b"=") { &BASE64 } else { &BASE64_NOPAD };
+        certificates.push(encoding.decode(&text).map_err(|_| DAMAGED)?.into());
+    }
+    if certificates.is_empty() {
+        // The rest of the file may explain why.
+        certificates = Pem::read(bytes)?.certificates;
+    }
+    if certificates.is_empty() { Err("the file contains no certificate") } else { Ok(certificates) }
+}
+
+/// Drops all text outside the sections that contain certificates.
+fn certificate_lines<'a>(lines: impl Iterator<Item = &'a [u8]>) -> Vec<&'a [u8]> {
+    const FIRST: &[u8] = b"-----BEGIN CERTIFICATE-----";
+    const LAST: &[u8] = b"-----END CERTIFICATE-----";
+    let mut kept = Vec::new();
+    let mut is_inside = false;
+    for line in lines {
+        if is_inside && line.starts_with(LAST) {
+            kept.push(LAST);
+            is_inside = false;
+        } else if line == FIRST {
+            // A certificate that was pasted into a template has this line twice.
+            if kept.last() != Some(&FIRST) {
+                kept.push(line);
+            }
+            is_inside = true;
+        } else if is_inside {
+            kept.push(line);
+        }
+    }
+    kept
+}
+
+/// The text between a BEGIN line and its END line, without line breaks.
+struct Section<'a> {
+    label: &'a [u8],
+    text: Vec<u8>,
+}
+
+/// Groups lines into sections, and skips the text between the sections.
+fn sections<'a>(
+    lines: impl IntoIterator<Item = &'a [u8]>,
+) -> Result<Vec<Section<'a>>, &'static str> {
+    let mut complete = Vec::new();
+    let mut open = None;
+    for line in lines {
+        match (&mut open, mark(line)?) {
+            (None, None) => {}
+            (None, Some(Mark::Begin(label))) => open = Some(Section { label, text: Vec::new() }),
+            (Some(section), None) => section.text.extend_from_slice(line),
+            (Some(section), Some(Mark::End(label))) if section.label == label => {
+                complete.extend(open.take());
+            }
+            (None, Some(Mark::End(_))) | (Some(_), Some(_)) => return Err(UNPAIRED),
+        }
+    }
+    if open.is_some() {
+        return Err("the file is truncated: check that it was written completely");
+    }
+    Ok(complete)
 }
 
 /// Describes a section that is commonly mistaken for a certificate or a TLS key.
@@ -175,6 +234,31 @@ mod tests {
         assert_eq!(read(both.trim_end()), (1, 1));
         let parameters = "-----BEGIN EC PARAMETERS-----\nBggq\n-----END EC PARAMETERS-----\n";
         assert_eq!(read(&format!("{parameters}{KEY}")), (0, 1));
+    }
+
+    #[test]
+    fn certificates_are_found_whatever_surrounds_them() {
+        let expected = Pem::read(CERT.as_bytes()).unwrap().certificates;
+        for text in [
+            KEY.replace("PRIVATE", "ENCRYPTED PRIVATE") + CERT,
+            CERT.replace("CERT", "TRUSTED CERT") + CERT,
+            format!("# ----- Our CA -----\n{CERT}"),
+            format!("-----BEGIN CERTIFICATE-----\n{CERT}-----END CERTIFICATE-----"),
+            format!("{} # root", CERT.trim_end()),
+            format!("\u{feff}{}", CERT.replace('\n', "\r\n  ")),
+            CERT.replace("MAEC\n", "MAEC "),
+        ] {
+            assert_eq!(parse_certificates(text.as_bytes()).as_ref(), Ok(&expected), "{text}");
+        }
+        assert!(parse_certificates(CERT.replace("AwQF", "Aw").as_bytes()).is_ok(), "no padding");
+        for (text, cause) in [
+            (KEY, "no certificate"),
+            (&CERT[..33], "truncated"),
+            (&CERT.replace('\n', " "), "line breaks"),
+            (&CERT.replace("CERTIFICATE", "PKCS7"), "PKCS #7"),
+        ] {
+            assert!(parse_certificates(text.as_bytes()).unwrap_err().contains(cause), "{text}");
+        }
     }
 
     #[test]

@@ -4,13 +4,11 @@
 //! CA certificate.
 
 use super::subject::{Name, Subject};
-use pico_io::transport::tls::validity;
+use pico_io::transport::tls::{parse_certificates, validity};
 use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, SanType, date_time_ymd,
 };
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
 use std::time::Duration;
 use webpki::anchor_from_trusted_cert;
 
@@ -43,13 +41,11 @@ impl Authority {
     /// Loads an existing CA from its PEM certificate and key. The error identifies the unusable
     /// file.
     pub(super) fn read(cert: &str, key: &str, now: u64) -> Result<Self, InvalidFile> {
-        // Discard the libraries' error messages, which may quote part of the private key.
-        let own = CertificateDer::from_pem_slice(cert.as_bytes());
-        let own = own.map_err(|_| {
-            InvalidFile::Cert(
-                "no PEM certificate found; restore the file, or create a new CA with another --dir",
-            )
-        })?;
+        let certificates = parse_certificates(cert.as_bytes()).unwrap_or_default();
+        let own = certificates.into_iter().next().ok_or(InvalidFile::Cert(
+            "no PEM certificate found; restore the file, or create a new CA with another --dir",
+        ))?;
+        // Discard the library's error message, which may quote part of the private key.
         let key = KeyPair::from_pem(key).map_err(|_| {
             InvalidFile::Key(
                 "no PEM private key found; restore the file, or create a new CA with another --dir",
