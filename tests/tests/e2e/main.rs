@@ -78,6 +78,7 @@ mod tokens;
 mod tokens_switch;
 mod traffic;
 mod udp;
+mod udp_unsupported;
 mod unix_sockets;
 mod untrusted;
 mod unusual_traffic;

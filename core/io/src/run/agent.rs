@@ -9,7 +9,7 @@ use super::{Failure, agent_admin, dispatch, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Post;
 use crate::driver::process::{self, Threads};
-use crate::driver::{Driver, Notes, Wiring};
+use crate::driver::{Driver, Notes, Wiring, udp};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::transport::wire::Wires;
@@ -124,6 +124,7 @@ impl Plan {
         signals: bool,
         on_signals_installed: impl FnOnce(),
     ) -> Result<Ended, Failure> {
+        self.require_udp_support::<P>()?;
         let drain = signals.then(|| self.drain());
         let post = self.post.clone().with_services(&self.agent.in_process.dialers);
         let mut workers = self.workers(post.clone())?.into_iter();
@@ -173,6 +174,25 @@ impl Plan {
             driver.await;
             drop((users, exposed));
         })
+    }
+
+    /// Refuses UDP listeners that the runtime cannot serve, both now and at each reload.
+    fn require_udp_support<P: Platform>(&mut self) -> io::Result<()> {
+        if self.agent.has_udp_listeners() {
+            udp::check_support::<P>()?;
+        }
+        if let Some(mut reload) = self.reload.take() {
+            let load = reload.load;
+            reload.load = Box::new(move || {
+                let (agent, settings) = load()?;
+                if agent.has_udp_listeners() {
+                    udp::check_support::<P>().map_err(|error| Refusal(error.to_string()))?;
+                }
+                Ok((agent, settings))
+            });
+            self.reload = Some(reload);
+        }
+        Ok(())
     }
 
     /// Starts the threads that reload the agent's files. If `signals` is set, SIGHUP reloads a

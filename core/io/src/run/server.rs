@@ -7,7 +7,7 @@ use crate::auth::verifier::Verifier;
 use crate::config::{Acme, FixedPort, Refusal, Server, Warning};
 use crate::driver::mail::{Post, mailbox_index};
 use crate::driver::process::{self, Threads};
-use crate::driver::udp::UdpPort;
+use crate::driver::udp::{self, UdpPort};
 use crate::driver::{Driver, Notes, Wiring};
 use crate::state::{RevocationsFile, StateDir, Writer};
 use crate::sys::clock::Clock;
@@ -223,12 +223,22 @@ impl Plan {
         self.post.clone()
     }
 
+    /// Fails if the node has fixed UDP ports that the runtime cannot serve.
+    fn check_udp_support<P: Platform>(&self) -> io::Result<()> {
+        if self.udp.is_empty() {
+            return Ok(());
+        }
+        udp::check_support::<P>()
+            .map_err(|error| io::Error::new(error.kind(), format!("proxy.udp: {error}")))
+    }
+
     /// Runs the node until it has drained. The first worker runs on this thread, and the others on
     /// their own threads.
     ///
     /// If `signals` is set, the first shutdown signal drains the node and the second exits the
     /// process.
     pub fn run<P: Platform>(mut self, signals: bool) -> io::Result<()> {
+        self.check_udp_support::<P>()?;
         self.server.node.about.runtime = P::NAME;
         let mut threads = Threads::default();
         let invites =

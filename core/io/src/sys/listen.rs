@@ -57,7 +57,7 @@ pub fn reserve(address: SocketAddr) -> io::Result<Socket> {
     Ok(socket)
 }
 
-pub(super) fn bind_datagrams(address: SocketAddr) -> io::Result<UdpSocket> {
+pub(crate) fn bind_datagrams(address: SocketAddr) -> io::Result<UdpSocket> {
     let socket = open(address, Type::DGRAM)?;
     socket.bind(&address.into())?;
     Ok(socket.into())

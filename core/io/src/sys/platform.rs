@@ -102,10 +102,14 @@ pub trait Listener: Unpin {
     -> Poll<io::Result<(Self::Stream, SocketAddr)>>;
 }
 
-/// The receiving side of a UDP socket.
+/// A non-blocking UDP socket.
 ///
 /// The shell sends directly on the underlying socket, and drops any datagram that the OS does not
 /// accept immediately.
+///
+/// Gossip needs only [`poll_receive`](Self::poll_receive). UDP endpoints also need the other two
+/// methods. Without them, a node with `proxy.udp` and an agent with a UDP listener fail to start,
+/// and a public UDP port is reported as failed.
 #[doc(alias = "UdpSocket")]
 pub trait Datagrams: Unpin {
     /// Receives the next datagram into `buffer`, truncating it if necessary. Returns the number of
@@ -116,8 +120,8 @@ pub trait Datagrams: Unpin {
         buffer: &mut [u8],
     ) -> Poll<io::Result<(usize, SocketAddr)>>;
 
-    /// Calls `read` with the socket once it is readable, and again after each `WouldBlock`. Without
-    /// this method and [`socket`](Self::socket), the runtime cannot serve UDP endpoints.
+    /// Calls `read` with the socket once it is readable, and again after each `WouldBlock`. After
+    /// `Pending`, the waker of the most recent call must be woken.
     fn poll_read_with(
         &mut self,
         _cx: &mut Context<'_>,

@@ -93,6 +93,10 @@ impl Agent {
         self.check_only_raw_listener()
     }
 
+    pub(crate) fn has_udp_listeners(&self) -> bool {
+        !self.tcp.udp.is_empty()
+    }
+
     fn check_only_raw_listener(&self) -> Result<(), Refusal> {
         let mut unused = self.tcp.check(1);
         if self.service_tls != ClientTls::default() {

@@ -2,10 +2,12 @@
 
 mod ports;
 mod service;
+mod support;
 
 pub use ports::UdpPort;
 pub(super) use ports::{Opened, Ports};
 pub(super) use service::ServiceSocket;
+pub(crate) use support::check_support;
 
 use super::ready::Ready;
 use crate::sys::platform::Platform;

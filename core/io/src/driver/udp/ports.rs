@@ -1,6 +1,6 @@
 //! A node's public UDP ports.
 
-use super::{DATAGRAM_BYTES, DATAGRAMS_PER_TURN, Udp, space};
+use super::{DATAGRAM_BYTES, DATAGRAMS_PER_TURN, Udp, space, support};
 use crate::driver::ready::{Ready, Token};
 use crate::sys::platform::{Datagrams as _, Platform};
 use crate::sys::udp::PublicSocket;
@@ -62,7 +62,8 @@ impl<P: Platform> Ports<P> {
 
     pub(crate) fn open(&mut self, port: UdpPort) -> io::Result<()> {
         let UdpPort { socket: PublicSocket { socket, state, address }, endpoint, limits } = port;
-        let (socket, waker) = (P::datagrams(socket)?, self.ready.waker(Token::Udp(self.added)));
+        let socket = support::register::<P>(socket)?;
+        let waker = self.ready.waker(Token::Udp(self.added));
         waker.wake_by_ref();
         self.flows.get_or_insert_with(|| Box::new(Flows::new(limits.0, limits.1)));
         self.open.insert(self.added, Port { socket, state, address, endpoint, waker });

@@ -25,9 +25,13 @@ pub(crate) struct ServiceSocket<P: Platform> {
 
 impl<P: Platform> ServiceSocket<P> {
     pub(crate) fn connect(to: SocketAddr) -> io::Result<Self> {
-        let (socket, (queue, decoder)) = (P::datagrams(udp::connect(to)?)?, Default::default());
-        socket.socket().ok_or(io::ErrorKind::Unsupported)?;
-        Ok(Self { socket, queue, decoder, is_answered: false, failure: None })
+        Ok(Self {
+            socket: super::support::register::<P>(udp::connect(to)?)?,
+            queue: Queue::default(),
+            decoder: Decoder::default(),
+            is_answered: false,
+            failure: None,
+        })
     }
 
     /// Moves the service's datagrams into the queue, even if the tunnel has no room. In the
