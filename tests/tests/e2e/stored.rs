@@ -19,7 +19,8 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use serde_json::Value;
 use std::fs;
 use std::io::{BufReader, Write as _};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpStream};
+use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
@@ -31,13 +32,22 @@ pico_sim::once!(
     node_restores_managed_objects_that_a_release_stored,
     backup_of_a_release_restores_the_same_state,
     backup_of_format_1_restores_every_type_of_object,
+    service_that_a_release_installed_starts_with_its_password,
+    service_that_a_release_installed_can_be_managed,
 );
 
 /// The directories in `tests/stored`.
-const RELEASES: [&str; 2] = ["0.1.2", "0.1.3"];
+const RELEASES: [&str; 3] = ["0.1.2", "0.1.3", "0.1.4"];
 
 /// The releases that have managed objects and backups, which is all but 0.1.2.
 const RELEASES_WITH_OBJECTS: &[&str] = RELEASES.split_at(1).1;
+
+/// The releases whose files include public ports, a wildcard domain, a denylist, the scope `read`,
+/// plain names and an installed service.
+const RELEASES_SINCE_0_1_4: &[&str] = RELEASES.split_at(2).1;
+
+/// The unit of the installed service.
+const UNIT: &str = "home/.config/systemd/user/pico-wiki.service";
 
 fn node_restores_revocations_history_and_certificates_that_a_release_stored(on: &'static Runtime) {
     for files in RELEASES.into_iter().filter_map(|release| Files::copy(on, release)) {
@@ -122,6 +132,55 @@ fn backup_of_format_1_restores_every_type_of_object(on: &'static Runtime) {
     }
 }
 
+/// Runs the unit's command as systemd would after an upgrade of the program.
+fn service_that_a_release_installed_starts_with_its_password(on: &'static Runtime) {
+    for files in RELEASES_SINCE_0_1_4.iter().filter_map(|release| Files::copy(on, release)) {
+        let server = files.start_node();
+        let read = |name: &str| {
+            files
+                .read(name)
+                .replace("127.0.0.1:8002", &server.upstream.to_string())
+                .replace("127.0.0.1:8003", &server.admin.to_string())
+                .replace("/mnt/stored", files.directory.to_str().unwrap())
+        };
+        let unit = read(UNIT);
+        let value = |key: &str| unit.lines().find_map(|line| line.strip_prefix(key)).unwrap();
+        let mut command = files.command();
+        command.args(value("ExecStart=").split(' ').skip(1));
+        command.current_dir(value("WorkingDirectory="));
+        for line in read(value("EnvironmentFile=")).lines() {
+            let (name, quoted) = line.split_once('=').unwrap();
+            command.env(name, quoted.trim_matches('"'));
+        }
+        let _service = Process::start("service", &mut command);
+        let status = |user| files.status(&server, "GET /health", "wiki.pico.test", user);
+        until("the service to respond", || status("ann:sesame") == "200");
+        assert_eq!(status("ann:wrong"), "401");
+    }
+}
+
+fn service_that_a_release_installed_can_be_managed(on: &'static Runtime) {
+    for files in RELEASES_SINCE_0_1_4.iter().filter_map(|release| Files::copy(on, release)) {
+        let stub = concat!(env!("CARGO_MANIFEST_DIR"), "/command/setup/stub.sh");
+        symlink(stub, files.path("systemctl")).unwrap();
+        fs::write(files.path("systemctl.out"), "ActiveState=active\n").unwrap();
+        let assert_prints = |verb: &str, arguments: &str, code: i32, expected: &str| {
+            let mut command = on.command();
+            command.env_clear().env("PATH", &files.directory).env("HOME", files.path("home"));
+            command.args(["service", verb, "--user", "--root"]).arg(files.path("root"));
+            let output = command.args(arguments.split(' ')).output().unwrap();
+            let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+            assert!(output.status.code() == Some(code) && text.contains(expected), "{text}");
+        };
+        assert_prints("status", "wiki", 0, "--name=wiki");
+        let without_password =
+            "--replace http 8003 --name wiki --connect.url http://127.0.0.1:8002";
+        assert_prints("install", without_password, 2, "PICO_BASIC_AUTH");
+        assert_prints("uninstall", "wiki", 0, "password");
+        assert!(!files.path(UNIT).exists());
+    }
+}
+
 fn assert_objects_keep_their_meaning(files: &Files, server: Server) {
     assert_objects_are_as_recorded(files, &server);
     stop(server);
@@ -130,7 +189,13 @@ fn assert_objects_keep_their_meaning(files: &Files, server: Server) {
     assert_objects_are_as_recorded(files, &server);
     // These come last, because they change the usage and the credentials' times of last use.
     assert_credentials_are_enforced(files, &server);
+    let _agent = files.start_agent(&server, "http", "acme-api", "narrow.token");
     assert_rules_and_domains_are_enforced(files, &server);
+    if RELEASES_SINCE_0_1_4.contains(&files.release) {
+        assert_public_port_is_served(files, &server);
+        assert_wildcard_denylist_and_plain_name_are_enforced(files, &server);
+        assert_scopes_are_enforced(files, &server);
+    }
 }
 
 /// Completes a TLS handshake for each certificate. The CA that issued them no longer exists.
@@ -208,22 +273,7 @@ fn assert_credentials_are_enforced(files: &Files, server: &Server) {
 }
 
 fn assert_rules_and_domains_are_enforced(files: &Files, server: &Server) {
-    // The node's admin port serves as the agent's service.
-    let mut command = files.command();
-    command.args(["agent", "http", "acme-api", &server.admin.to_string()]);
-    command.arg(format!("--connect.url=http://{}", server.upstream));
-    let mut agent = Process::start("agent", command.arg("--connect.token-file=narrow.token"));
-    agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
-
-    let status = |request: &str, host: &str, user: &str| {
-        let socket = TcpStream::connect(server.proxy).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        let mut tls = StreamOwned::new(files.tls_client("pico.test"), socket);
-        let user = BASE64.encode(user.as_bytes());
-        write!(tls, "{request} HTTP/1.1\r\nhost: {host}\r\nauthorization: Basic {user}\r\n\r\n")
-            .unwrap();
-        Head::read(&mut BufReader::new(tls)).unwrap().unwrap().word(1).to_owned()
-    };
+    let status = |request, host, user| files.status(server, request, host, user);
     until("the endpoint to respond", || {
         status("GET /health", "acme-api.pico.test", "ann:sesame") == "200"
     });
@@ -236,6 +286,44 @@ fn assert_rules_and_domains_are_enforced(files: &Files, server: &Server) {
         ("GET /health", "suspended.pico.test", "ann:sesame", "403"),
     ] {
         assert_eq!(status(request, host, user), expected, "{request} at {host} as {user}");
+    }
+}
+
+fn assert_public_port_is_served(files: &Files, server: &Server) {
+    let recorded = json(&files.read("ports.json"));
+    assert_same_rows(&files.query(server, "port list")["ports"], &recorded["ports"]);
+    let _agent = files.start_agent(server, "tcp", "acme-db", "connect.token");
+    until_some("the public port to respond", || {
+        let mut socket = TcpStream::connect((files.ports_address, 9190)).ok()?;
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.write_all(b"GET /health HTTP/1.1\r\nhost: localhost\r\n\r\n").ok()?;
+        Head::read(&mut BufReader::new(socket)).ok()?
+    });
+    assert!(TcpStream::connect((files.ports_address, 9191)).is_err(), "a deleted port is closed");
+}
+
+fn assert_wildcard_denylist_and_plain_name_are_enforced(files: &Files, server: &Server) {
+    let _agent = files.start_agent(server, "http", "git", "plain.token");
+    let status = |host, user| files.status(server, "GET /health", host, user);
+    until("the plain name to respond", || status("git.pico.test", "bob:sesame") == "200");
+    assert_eq!(status("git.pico.test", "bob:wrong"), "401");
+    assert_eq!(status("any.home.acme.test", "ann:sesame"), "200");
+    assert_eq!(status("acme-banned.pico.test", "ann:sesame"), "403");
+    assert_eq!(register(server, "acme-web", &files.read("plain.token")), "403");
+}
+
+fn assert_scopes_are_enforced(files: &Files, server: &Server) {
+    for (token, method, path, is_allowed) in [
+        ("read.token", "GET", "/rules/acme-api", true),
+        ("read.token", "DELETE", "/rules/acme-api", false),
+        ("plain.token", "GET", "/rules/git", true),
+        ("manage.token", "GET", "/rules/git", false),
+    ] {
+        let header = format!("authorization: Bearer {}\r\n", files.read(token).trim());
+        let mut client = Client::connect(server.admin);
+        client.head(method, path, "-", &header);
+        let status = client.response(method).status;
+        assert_eq!(status < 400, is_allowed, "{method} {path} with {token}: {status}");
     }
 }
 
@@ -267,7 +355,10 @@ fn stop(server: Server) {
 /// A scratch copy of one release's files.
 struct Files {
     on: &'static Runtime,
+    release: &'static str,
     directory: PathBuf,
+    /// The public ports have fixed numbers, so each test needs its own loopback address for them.
+    ports_address: Ipv4Addr,
     /// When the files were written, in Unix seconds.
     time: u64,
     clock_library: PathBuf,
@@ -276,7 +367,7 @@ struct Files {
 
 impl Files {
     /// Returns `None` if there is no C compiler for the library that sets the clock.
-    fn copy(on: &'static Runtime, release: &str) -> Option<Self> {
+    fn copy(on: &'static Runtime, release: &'static str) -> Option<Self> {
         let folder = Folder::new();
         let directory = Path::new(&folder.write("ahead", "0")).parent().unwrap().to_owned();
         let Some(clock_library) = library(&directory) else {
@@ -293,8 +384,13 @@ impl Files {
         let time: u64 = read("time").trim().parse().unwrap();
         folder.write("ahead", &(i128::from(time) - i128::from(now())).to_string());
         let here = directory.to_str().unwrap();
-        folder.write("pico.yaml", &read("pico.yaml").replace("/mnt/stored", here));
-        Some(Self { on, directory, time, clock_library, _folder: folder })
+        let [high, low] = reserved_address().port().to_be_bytes();
+        let ports_address = Ipv4Addr::new(127, 1, high, low);
+        let configuration = read("pico.yaml")
+            .replace("9100-9199", &format!("{ports_address}:9100-9199"))
+            .replace("/mnt/stored", here);
+        folder.write("pico.yaml", &configuration);
+        Some(Self { on, release, directory, ports_address, time, clock_library, _folder: folder })
     }
 
     /// Starts a node with the configuration from `pico init`, on free ports.
@@ -302,6 +398,27 @@ impl Files {
         let ports = ["proxy.redirect", "acme.dns.bind"];
         let [http, dns] = ports.map(|port| format!("--{port}-addr={}", reserved_address()));
         Server::start_as(self.command(), &["--config=pico.yaml", "--drain-delay=0s", &http, &dns])
+    }
+
+    /// Starts an agent whose service is the node's admin port.
+    fn start_agent(&self, server: &Server, protocol: &str, endpoint: &str, token: &str) -> Process {
+        let mut command = self.command();
+        command.args(["agent", protocol, endpoint, &server.admin.to_string()]);
+        command.arg(format!("--connect.url=http://{}", server.upstream));
+        let mut agent = Process::start("agent", command.args(["--connect.token-file", token]));
+        agent.wait_for("the agent to come online", |line| line.contains(" online ").then_some(()));
+        agent
+    }
+
+    /// Sends a request with Basic authentication to the proxy port, and returns the status.
+    fn status(&self, server: &Server, request: &str, host: &str, user: &str) -> String {
+        let socket = TcpStream::connect(server.proxy).unwrap();
+        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        let mut tls = StreamOwned::new(self.tls_client("pico.test"), socket);
+        let user = BASE64.encode(user.as_bytes());
+        write!(tls, "{request} HTTP/1.1\r\nhost: {host}\r\nauthorization: Basic {user}\r\n\r\n")
+            .unwrap();
+        Head::read(&mut BufReader::new(tls)).unwrap().unwrap().word(1).to_owned()
     }
 
     /// Returns a TLS client that trusts the release's CA, at the time when the files were written.
