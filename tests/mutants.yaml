@@ -874,8 +874,8 @@
   killed-by: { tests: [server::links::forwarded_request_is_not_forwarded] }
 - name: link-accepts-the-wrong-instance-id
   file: core/src/server/tunnel/outbound.rs
-  find: if node::read_boot(&head.fields) != Some(self.boot) {
-  replace: if node::read_boot(&head.fields).is_none() {
+  find: if node::read_instance_id(&head.fields) != Some(self.instance) {
+  replace: if node::read_instance_id(&head.fields).is_none() {
   killed-by: { tests: [server::link_handshake, server::link_failures] }
 - name: calls-wait-forever-for-a-link
   file: core/src/server/tunnel/outbound.rs
@@ -889,7 +889,7 @@
   killed-by: { tests: [server::link_failures] }
 - name: lost-link-is-not-reported-to-the-node
   file: core/src/server/worker/links.rs
-  find: self.send_to_node(ToNode::LinkLost(boot));
+  find: self.send_to_node(ToNode::LinkLost(instance));
   replace: ""
   killed-by: { tests: [server::link_failures] }
 - name: a-full-link-gets-no-extra-link
@@ -909,8 +909,8 @@
   killed-by: { tests: [server::fairness] }
 - name: a-node-that-failed-is-not-avoided
   file: core/src/server/worker/links.rs
-  find: let avoided = self.avoided.get(&boot).is_some_and(|avoided| now < avoided.until);
-  replace: let avoided = self.avoided.get(&boot).is_some_and(|avoided| now > avoided.until);
+  find: let avoided = self.avoided.get(&instance).is_some_and(|avoided| now < avoided.until);
+  replace: let avoided = self.avoided.get(&instance).is_some_and(|avoided| now > avoided.until);
   killed-by: { tests: [server::link_failures] }
 - name: avoidance-period-does-not-grow
   file: core/src/server/worker/links.rs
@@ -964,7 +964,7 @@
 - name: relayed-suspicion-counts-as-a-confirmation
   file: core/src/cluster/gossip/states.rs
   find: return self.accuse(member.boot, member.incarnation, member.boot);
-  replace: return self.accuse(member.boot, member.incarnation, from.boot);
+  replace: return self.accuse(member.boot, member.incarnation, from.instance);
   killed-by: { tests: [gossip::messages] }
 - name: stopped-node-keeps-sending
   file: core/src/server/node/mod.rs
@@ -1026,13 +1026,13 @@
   killed-by: { tests: [gossip::directory] }
 - name: suspect-is-never-declared-dead
   file: core/src/cluster/gossip/states.rs
-  find: self.put(boot, known.member.incarnation, State::Dead);
+  find: self.put(instance, known.member.incarnation, State::Dead);
   replace: let _ = known;
   killed-by: { tests: [gossip::cluster, laws::exhaustive_gossip] }
 - name: routes-of-a-dead-node-remain
   file: core/src/cluster/gossip/states.rs
   find: |-
-    self.act(Action::Serves { boot, changes });
+    self.act(Action::Serves { boot: instance, changes });
             }
             // The initial sync no longer needs to wait for this member's log.
   replace: |-
@@ -1043,10 +1043,10 @@
   file: core/src/cluster/gossip/probe.rs
   find: |-
     if start_indirect {
-                self.probe_indirectly(boot);
+                self.probe_indirectly(instance);
   replace: |-
     if start_indirect && pings && !pings {
-                self.probe_indirectly(boot);
+                self.probe_indirectly(instance);
   killed-by: { tests: [gossip::cluster, gossip::hostile] }
 - name: stalled-node-suspects-other-nodes
   file: core/src/cluster/gossip/machine.rs
@@ -1056,9 +1056,9 @@
 - name: dead-members-are-never-contacted-again
   file: core/src/cluster/gossip/join.rs
   find: |-
-    self.ping(boot, addr, PingPurpose::Contact);
-                self.ping_over_tcp(boot, addr);
-  replace: let _ = (addr, boot);
+    self.ping(instance, addr, PingPurpose::Contact);
+                self.ping_over_tcp(instance, addr);
+  replace: let _ = (addr, instance);
   killed-by: { tests: [gossip::messages] }
 - name: duplicate-node-id-is-not-reported
   file: core/src/cluster/gossip/join.rs
@@ -1077,7 +1077,7 @@
   killed-by: { tests: [gossip::messages] }
 - name: nodes-never-compare-state-hashes
   file: core/src/cluster/gossip/compare.rs
-  find: self.send_messages(boot, addr, &[Message::Root(hash)]);
+  find: self.send_messages(instance, addr, &[Message::Root(hash)]);
   replace: let _ = (hash, addr);
   killed-by: { tests: [gossip::cluster] }
 - name: state-hash-ignores-log-positions
@@ -1112,17 +1112,17 @@
   killed-by: { tests: [gossip::join] }
 - name: lost-operations-are-not-requested-again
   file: core/src/cluster/gossip/replicas.rs
-  find: self.replicas.behind.insert(boot);
+  find: self.replicas.behind.insert(instance);
   replace: ""
   killed-by: { tests: [gossip::messages] }
 - name: failed-fetch-is-not-marked-as-exhausted
   file: core/src/cluster/gossip/replicas.rs
-  find: self.replicas.exhausted.insert(boot);
+  find: self.replicas.exhausted.insert(instance);
   replace: ""
   killed-by: { tests: [gossip::messages] }
 - name: log-position-is-accepted-from-any-node
   file: core/src/cluster/gossip/compare.rs
-  find: if head.boot == from.boot && head.head <= mine {
+  find: if head.boot == from.instance && head.head <= mine {
   replace: if head.head <= mine {
   killed-by: { tests: [gossip::messages] }
 - name: implausible-generation-is-accepted
@@ -1160,8 +1160,8 @@
   killed-by: { tests: [server::links, server::link_failures] }
 - name: calls-are-routed-to-a-leaving-node
   file: core/src/server/worker/links.rs
-  find: PeerHealth::Alive if self.leaving.contains(&boot) => PeerHealth::Leaving,
-  replace: PeerHealth::Alive if self.leaving.contains(&boot) => PeerHealth::Alive,
+  find: PeerHealth::Alive if self.leaving.contains(&instance) => PeerHealth::Leaving,
+  replace: PeerHealth::Alive if self.leaving.contains(&instance) => PeerHealth::Alive,
   killed-by: { tests: [server::link_failures] }
 - name: link-to-a-removed-node-stays-open
   file: core/src/server/worker/links.rs
@@ -1256,8 +1256,8 @@
   killed-by: { tests: [server::shortcuts] }
 - name: a-splice-outlives-a-dead-node
   file: core/src/server/worker/links.rs
-  find: any(|boot| !peers.contains_key(boot))
-  replace: all(|boot| peers.contains_key(boot))
+  find: any(|instance| !peers.contains_key(instance))
+  replace: all(|instance| peers.contains_key(instance))
   killed-by: { tests: [server::shortcuts] }
 - name: call-lost-on-a-shortcut-is-retried-without-waiting
   file: core/src/server/worker/shortcuts.rs
@@ -1946,7 +1946,7 @@
   killed-by: { tests: [server::link_handshake] }
 - name: link-needs-no-instance-id
   file: core/src/server/admit.rs
-  find: "node::read_boot(&request.head.fields).ok_or(Reason::BadRequest)?;"
+  find: node::read_instance_id(&request.head.fields).ok_or(Reason::BadRequest)?;
   replace: ""
   killed-by: { tests: [server::link_handshake] }
 - name: browser-can-query-a-node

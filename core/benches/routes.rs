@@ -4,7 +4,7 @@
 //! --bench routes`.
 
 use divan::{Bencher, black_box};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
 
 fn main() {
@@ -55,7 +55,7 @@ fn routes(endpoints: u32) -> Routes {
 }
 
 fn put(at: u32, weight: u32) -> Change {
-    let place = Place::Node(Boot(u64::from(at % 8) + 1));
+    let place = Place::Node(InstanceId(u64::from(at % 8) + 1));
     Change::Put(endpoint(at), Upstream { place, weight })
 }
 

@@ -2,7 +2,7 @@
 //! crashed. The network is a queue in memory, and time is virtual.
 
 use pico_core::gossip::{self, Action, Input, Key, NodeId, Op, Ring, Settings, State};
-use pico_core::id::{AskId, Boot};
+use pico_core::id::{AskId, InstanceId};
 use pico_core::routing::{Place, RouteChange, RouteKey, Routes, Upstream};
 use pico_core::{Instant, Machine as _, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -68,7 +68,7 @@ impl Network {
     fn start_node(&mut self, number: u8, seeds: Vec<SocketAddr>) -> SocketAddr {
         // These constants make every run the same. In production, the instance ID, the seed
         // and the key must be random, and the generation is the start time.
-        let instance = Boot(number.into());
+        let instance = InstanceId(number.into());
         let seed = Seed::from_u64(number.into());
         let key = Key::new([7; 32]);
         let generation = 1;
@@ -162,7 +162,7 @@ impl Network {
 }
 
 /// Converts a change to the endpoints of a member into a change to the routing table.
-fn route_change(instance: Boot, op: Op) -> RouteChange {
+fn route_change(instance: InstanceId, op: Op) -> RouteChange {
     let key = RouteKey::decode(op.endpoint);
     let target = Place::Node(instance);
     match op.weight {

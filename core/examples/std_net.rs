@@ -13,7 +13,7 @@
 use pico_core::agent::{self, AgentMachine, ListenerOptions, Options, Server, Service};
 use pico_core::gossip::{self, NodeId};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host, Input, Port};
-use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::node::{
     ControlPlane, DriverRequest, Membership, Message, NodeConfig, RecordBatch, StoredState,
     TokenClaims, Verifier, Worker,
@@ -89,7 +89,7 @@ impl Node {
     fn new(state_file: Option<StateFile>) -> Result<Self, Box<dyn Error>> {
         let (gossip_tcp, gossip_udp) = bind_gossip_port()?;
         let name = NodeId::parse(b"node-1")?;
-        let instance = Boot(random_seed().roll().long().max(1));
+        let instance = InstanceId(random_seed().roll().long().max(1));
         let generation = since_epoch().as_millis().try_into()?;
         let gossip = gossip::Settings::new(name, instance, gossip_udp.local_addr()?, generation);
 

@@ -14,7 +14,7 @@ use pico_core::agent::{AgentMachine, ListenerOptions, Options};
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, PathPattern};
 use pico_core::host::{Input, Port};
-use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::Principal;
 use pico_core::internal::server::{RateReceipt, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{Message, NodeConfig, Worker};
@@ -169,7 +169,7 @@ impl Setup {
         let worker = |at: usize| {
             let mut config = kind.config();
             config.node_id = format!("node-{at}");
-            config.instance_id = boot(at);
+            config.instance_id = instance_id(at);
             Driver::new(Worker::new(now, WorkerId(0), &config, &Seed::from_u64(1)))
         };
         let mut accepted = vec![ConnIds::new(Side::Accepted); kind.nodes];
@@ -313,7 +313,7 @@ impl Setup {
         let Change::Put(endpoint, upstream) = change else { panic!("unexpected route removal") };
         let last = self.nodes.len() - 1;
         for (at, (node, routes)) in self.nodes.iter_mut().zip(&mut self.routes).enumerate() {
-            let place = if at == last { upstream.place } else { Place::Node(boot(last)) };
+            let place = if at == last { upstream.place } else { Place::Node(instance_id(last)) };
             routes.apply(&Change::Put(endpoint.clone(), Upstream { place, ..*upstream }));
             let peers = if at == last { Arc::default() } else { Arc::clone(&self.peers) };
             let letters = [
@@ -330,7 +330,7 @@ fn routes(scale: &Scale) -> Routes {
     let mut routes = Routes::new();
     for at in 0..scale.endpoints {
         let upstream =
-            Upstream { place: Place::Node(boot(9 + at % scale.nodes.max(1))), weight: 1 };
+            Upstream { place: Place::Node(instance_id(9 + at % scale.nodes.max(1))), weight: 1 };
         routes.apply(&Change::Put(
             format!("other-{at}").parse().expect("valid endpoint name"),
             upstream,
@@ -343,7 +343,7 @@ fn routes(scale: &Scale) -> Routes {
 fn peers(last: usize, scale: &Scale) -> Peers {
     let peer =
         |at: usize| Peer { id: format!("node-{at}"), addr: NODE, standing: PeerHealth::Alive };
-    [last].into_iter().chain(9..9 + scale.nodes).map(|at| (boot(at), peer(at))).collect()
+    [last].into_iter().chain(9..9 + scale.nodes).map(|at| (instance_id(at), peer(at))).collect()
 }
 
 fn agent(now: Instant, others: usize) -> AgentMachine {
@@ -362,8 +362,8 @@ fn agent(now: Instant, others: usize) -> AgentMachine {
         .expect("valid agent settings")
 }
 
-fn boot(at: usize) -> Boot {
-    Boot(at as u64 + 1)
+fn instance_id(at: usize) -> InstanceId {
+    InstanceId(at as u64 + 1)
 }
 
 fn request(body: usize, with_token: bool, fields: usize) -> Vec<u8> {

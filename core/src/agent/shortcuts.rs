@@ -9,7 +9,7 @@ use super::names::Waiter;
 use super::settings::TUNNELS_MAX;
 use super::tunnels::Tunnels;
 use super::uplinks::UplinkEvent;
-use crate::basics::id::{Boot, ConnId};
+use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -147,11 +147,11 @@ impl Shortcuts {
         io: &mut Io,
         tunnels: &mut Tunnels,
         tunnel: ConnId,
-        first: Boot,
+        first: InstanceId,
         wanted: bool,
     ) {
-        let boot = |conn| tunnels.uplinks.get(conn).and_then(|uplink| uplink.boot);
-        let Some(holder) = boot(tunnel) else { return };
+        let instance = |conn| tunnels.uplinks.get(conn).and_then(|uplink| uplink.instance);
+        let Some(holder) = instance(tunnel) else { return };
         let may_add = wanted && tunnels.allows_several() && self.all.len() < SHORTCUTS_MAX;
         let known = self.all.iter_mut().find(|one| {
             (one.tunnel, one.field.first) == (tunnel, first)
@@ -162,7 +162,7 @@ impl Shortcuts {
             // the owning node's other tunnels have shortcuts too.
             *until = io.now() + MIN_LIFETIME;
             let conn = *conn;
-            if !wanted && boot(conn) == Some(holder) {
+            if !wanted && instance(conn) == Some(holder) {
                 self.leave(io, tunnels, conn, Reason::Closed);
             }
         } else if may_add && known.is_none() {
@@ -266,7 +266,7 @@ impl Shortcut {
             && let Some(at) = tunnels.uplinks.registration(conn)
         {
             let direct =
-                tunnels.uplinks.get(conn).is_some_and(|one| one.boot == Some(self.field.first));
+                tunnels.uplinks.get(conn).is_some_and(|one| one.instance == Some(self.field.first));
             let kind = if direct { ShortcutKind::Direct } else { ShortcutKind::Spliced };
             let (endpoint, node) = (tunnels.endpoint(at), tunnels.uplinks.node(conn));
             let shortcut = self.reported.insert(event::Shortcut { endpoint, node, kind }).clone();

@@ -10,7 +10,7 @@ use super::options::{Options, TcpOptions};
 use super::settings::authority;
 use super::tunnels::Slot;
 use crate::access::auth;
-use crate::basics::id::{Boot, ConnId, ConnMap};
+use crate::basics::id::{ConnId, ConnMap, InstanceId};
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -67,7 +67,7 @@ pub(super) struct Uplink {
     due: Option<Instant>,
     stage: Stage<Dial, CallId>,
     /// The instance ID of the connected node, if the node sent one.
-    pub(super) boot: Option<Boot>,
+    pub(super) instance: Option<InstanceId>,
     /// The time until which the tunnel counts as busy with large bodies, or `None` if it never was.
     pub(super) busy: Option<Instant>,
     /// The generation of the token that was presented in the handshake.
@@ -212,7 +212,7 @@ impl Uplinks {
             registration: at,
             due: Some(io.dial(conn, to, self.wire)),
             stage: Stage::Opening(Dial::Connecting(io.now())),
-            boot: None,
+            instance: None,
             busy: None,
             token: 0,
             tcp: false,
@@ -354,7 +354,7 @@ impl Uplinks {
         loop {
             let reason = match handshake.poll(io.now())? {
                 HandshakeEvent::Agreed(head) => {
-                    uplink.boot = node::read_boot(&head.fields);
+                    uplink.instance = node::read_instance_id(&head.fields);
                     return Some(UplinkEvent::Accepted(head.fields));
                 }
                 HandshakeEvent::Refused(refusal) => {

@@ -1,6 +1,9 @@
 //! Identifiers for connections, streams, lookups, workers and node instances. An ID is never
 //! reused.
 
+#[doc(hidden)]
+pub use crate::compat::aliases::Boot;
+
 /// Identifies a connection within one host (a worker or an agent).
 ///
 /// The ID consists of a serial number, which is never reused, and a slot index, under which both
@@ -176,9 +179,8 @@ pub struct AskId(pub u64);
 /// A restarted node has a new instance ID even if its name and address are unchanged, so state
 /// about the previous instance is never applied to the new one. The ID takes eight bytes on the
 /// wire. It is never 0, which means "no particular node".
-#[doc(alias = "InstanceId")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Boot(pub u64);
+pub struct InstanceId(pub u64);
 
 /// The zero-based index of a worker within its process.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]

@@ -1,5 +1,6 @@
 //! The former names of renamed types.
 
+pub use crate::basics::id::InstanceId as Boot;
 pub use crate::protocols::tunnel::HandshakeEvent as Shaken;
 pub use crate::routing::PeerHealth as Standing;
 

@@ -4,7 +4,7 @@ use super::quotas::{Ruling, Usage};
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Grant, Revocation, Token};
 use crate::access::endpoints::EndpointRules;
-use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
+use crate::basics::id::{AskId, ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Address, Port};
@@ -66,7 +66,7 @@ pub enum Letter {
         /// The tunnel that is used as a shortcut.
         place: Place,
         /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
-        holder: Option<Boot>,
+        holder: Option<InstanceId>,
     },
     /// Asks the worker that owns a tunnel to offer the agent a shortcut (a direct tunnel to the
     /// entry node), or to withdraw the offer.
@@ -74,7 +74,7 @@ pub enum Letter {
         /// The agent's tunnel.
         tunnel: Place,
         /// The entry node to which the agent should open a direct tunnel.
-        first: Boot,
+        first: InstanceId,
         /// `true` to ask the agent to open the direct tunnel (shortcut), `false` to withdraw that
         /// offer.
         wanted: bool,
@@ -85,7 +85,7 @@ pub enum Letter {
     Peers(Arc<Peers>),
     /// Worker to control plane, then to all workers: connecting to this node failed, or the link to
     /// it broke.
-    LinkLost(Boot),
+    LinkLost(InstanceId),
     /// To one worker, for metrics: the earliest expiry of this port's certificates, in seconds
     /// since the Unix epoch.
     CertificateEnds(Port, u64),

@@ -2,7 +2,7 @@
 
 use crate::access::endpoints::EndpointRules;
 use crate::access::quotas::Quotas;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::interface::host::Port;
@@ -20,7 +20,7 @@ pub struct Settings {
     pub node_id: String,
     /// The instance ID of this run of the node. With ID 0, the node is in no cluster and accepts no
     /// links.
-    pub boot: Boot,
+    pub boot: InstanceId,
     /// Size limits and timeouts.
     pub limits: Arc<Limits>,
     /// The networks of proxies in front of this node whose `X-Forwarded-*` headers are trusted.

@@ -124,7 +124,7 @@ impl From<NodeRow> for NodeEntry {
     fn from(row: NodeRow) -> Self {
         Self {
             id: row.id,
-            boot: row.boot,
+            instance: row.boot,
             state: row.state,
             addr: row.addr,
             version: row.version,
@@ -141,7 +141,7 @@ impl From<NodeEntry> for NodeRow {
     fn from(entry: NodeEntry) -> Self {
         Self {
             id: entry.id,
-            boot: entry.boot,
+            boot: entry.instance,
             state: entry.state,
             addr: entry.addr,
             version: entry.version,

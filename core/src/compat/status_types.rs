@@ -1,7 +1,7 @@
 //! The released results of status queries. The `status_conversions` module converts them.
 
 use crate::access::auth::Revocation;
-use crate::basics::id::{AskId, Boot, WorkerId};
+use crate::basics::id::{AskId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::gossip::State;
@@ -44,7 +44,7 @@ pub enum WorkerPart {
     /// The worker's metrics counters.
     Tally(Box<Tally>),
     /// The state of the worker's links to other nodes.
-    Links(Vec<(Boot, LinkState)>),
+    Links(Vec<(InstanceId, LinkState)>),
     /// The worker's candidates for the requested page of the tunnel list, and its total number of
     /// tunnels.
     Tunnels(Vec<TunnelRow>, usize),
@@ -77,7 +77,7 @@ pub struct NodeRow {
     /// The node's name.
     pub id: String,
     /// The node's instance ID.
-    pub boot: Boot,
+    pub boot: InstanceId,
     /// The node's membership state.
     pub state: State,
     /// The node's advertised gossip address, or `None` if it is in no cluster.

@@ -1,6 +1,6 @@
 //! What agents and nodes exchange about who can reach an endpoint (`spec/precedence.md`).
 
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 
@@ -110,7 +110,7 @@ pub struct AccessReport {
     /// Whether the tunnel gets no calls, because it yields to another agent.
     pub standby: bool,
     /// The other nodes that hold tunnels for the endpoint, unless `shared` is set.
-    pub nodes: Vec<Boot>,
+    pub nodes: Vec<InstanceId>,
 }
 
 impl AccessReport {
@@ -118,7 +118,7 @@ impl AccessReport {
         let has = Restriction::ALL.map(|one| u8::from(self.restrictions.contains(&one)));
         let restrictions = has.iter().take(8).rev().fold(0, |bits, bit| bits << 1 | bit);
         let flags = u8::from(self.shared) | u8::from(self.standby) << 1;
-        let nodes = self.nodes.iter().flat_map(|boot| boot.0.to_be_bytes());
+        let nodes = self.nodes.iter().flat_map(|instance| instance.0.to_be_bytes());
         [restrictions, flags].into_iter().chain(nodes).collect()
     }
 
@@ -130,7 +130,7 @@ impl AccessReport {
             restrictions: all.filter(|(at, _)| (bits >> at) & 1 == 1).map(|(_, it)| it).collect(),
             shared: flags & 1 != 0,
             standby: flags & 2 != 0,
-            nodes: nodes.iter().map(|bytes| Boot(u64::from_be_bytes(*bytes))).collect(),
+            nodes: nodes.iter().map(|bytes| InstanceId(u64::from_be_bytes(*bytes))).collect(),
         })
     }
 }

@@ -78,11 +78,11 @@ impl Available<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::basics::id::Boot;
+    use crate::basics::id::InstanceId;
 
     #[test]
     fn endpoint_ids_of_any_length_have_their_own_availability() {
-        let place = Place::Node(Boot(1));
+        let place = Place::Node(InstanceId(1));
         for length in [1, 123, 124, 125, 128] {
             let [this, other]: [RouteKey; 2] =
                 ["a", "b"].map(|last| ("x".repeat(length - 1) + last).parse().unwrap());

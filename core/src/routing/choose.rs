@@ -2,7 +2,7 @@
 
 use super::peers::PeerHealth;
 use super::routes::{Place, Upstream};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, fnv1a};
 use crate::basics::sorted_map::SortedMap;
@@ -16,7 +16,7 @@ use crate::basics::time::Instant;
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
     /// The number of calls in flight to each target, and the node for which it substitutes, if any.
-    calls: SortedMap<Place, (u32, Option<Boot>)>,
+    calls: SortedMap<Place, (u32, Option<InstanceId>)>,
     /// For each other node, the calls in flight on its substitutes, which count toward its load.
     substituted: SortedMap<Place, u32>,
     /// Targets that are congested by large bodies, each with the time at which that mark expires.
@@ -82,7 +82,7 @@ impl Loads {
 
     /// Increments the number of calls in flight to the target `place`. If the target substitutes
     /// for the node `holder`, the call also counts toward that node's load.
-    pub(crate) fn begin_for(&mut self, place: Place, holder: Option<Boot>) {
+    pub(crate) fn begin_for(&mut self, place: Place, holder: Option<InstanceId>) {
         let (calls, holder) = self.calls.entry(place).or_insert((0, holder));
         *calls = calls.saturating_add(1);
         if let Some(holder) = *holder {
@@ -212,14 +212,14 @@ impl Tried {
 pub fn choose(
     upstreams: &[Upstream],
     loads: &Loads,
-    standing: impl Fn(Boot) -> Option<PeerHealth>,
+    standing: impl Fn(InstanceId) -> Option<PeerHealth>,
     tried: Option<Tried>,
     dice: &mut Dice,
 ) -> Option<Upstream> {
     let health = |u: &Upstream| match u.place {
         Place::Tunnel { .. } if loads.is_degraded(u.place) => Some(PeerHealth::Suspect),
         Place::Tunnel { .. } => Some(PeerHealth::Alive),
-        Place::Node(boot) => standing(boot),
+        Place::Node(instance) => standing(instance),
     };
     if let ([only], None) = (upstreams, tried) {
         return health(only).map(|_| *only);
@@ -266,18 +266,18 @@ pub(crate) fn choose_sticky(
     client: &[u8],
     upstreams: &[Upstream],
     loads: &Loads,
-    standing: impl Fn(Boot) -> Option<PeerHealth>,
+    standing: impl Fn(InstanceId) -> Option<PeerHealth>,
     tried: Option<Tried>,
 ) -> Option<Upstream> {
     let healthy = |u: &&Upstream| match u.place {
         _ if tried.is_some_and(|tried| tried.place == u.place) => false,
         Place::Tunnel { .. } => !loads.is_degraded(u.place),
-        Place::Node(boot) => standing(boot) == Some(PeerHealth::Alive),
+        Place::Node(instance) => standing(instance) == Some(PeerHealth::Alive),
     };
     let rank = |u: &&Upstream| {
         let (kind, number) = match u.place {
             Place::Tunnel { worker, conn } => (u64::from(worker.0) + 1, conn.number()),
-            Place::Node(boot) => (0, boot.0),
+            Place::Node(instance) => (0, instance.0),
         };
         fnv1a(&[&kind.to_le_bytes()[..], &number.to_le_bytes(), client].concat())
     };
@@ -311,7 +311,7 @@ mod tests {
 
     #[test]
     fn sticky_routing_survives_membership_changes_and_avoids_suspect_targets() {
-        let node = |boot: u64| Upstream { place: Place::Node(Boot(boot)), weight: 1 };
+        let node = |instance: u64| Upstream { place: Place::Node(InstanceId(instance)), weight: 1 };
         let alive = |_| Some(PeerHealth::Alive);
         let mut loads = Loads::new();
         let all: Vec<_> = (1..=9).map(node).collect();
@@ -322,8 +322,8 @@ mod tests {
                 choose_sticky(&name, some, loads, alive, None).map(|upstream| upstream.place)
             };
             let place = pick(&all, &loads).unwrap();
-            let Place::Node(boot) = place else { panic!("{place:?}") };
-            counts[usize::try_from(boot.0).unwrap()] += 1;
+            let Place::Node(instance) = place else { panic!("{place:?}") };
+            counts[usize::try_from(instance.0).unwrap()] += 1;
             let fewer: Vec<_> =
                 all.iter().rev().filter(|u| u.place == place || client % 2 == 0).copied().collect();
             assert_eq!(pick(&fewer, &loads), Some(place));
@@ -335,7 +335,7 @@ mod tests {
         loads.suspect(tunnel);
         for client in 0..50_u64 {
             let found = choose_sticky(&client.to_le_bytes(), &both, &loads, alive, None);
-            assert_eq!(found.map(|upstream| upstream.place), Some(Place::Node(Boot(1))));
+            assert_eq!(found.map(|upstream| upstream.place), Some(Place::Node(InstanceId(1))));
         }
     }
 }

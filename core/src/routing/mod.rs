@@ -34,15 +34,15 @@
 //!
 //! ```
 //! use pico_core::Seed;
-//! use pico_core::id::Boot;
+//! use pico_core::id::InstanceId;
 //! use pico_core::routing::{Failure, Loads, PeerHealth, Place, Tried, choose};
 //! use pico_core::routing::{Protocol, RouteChange, RouteKey, Routes};
 //!
 //! // Two other nodes each have one tunnel for the endpoint.
 //! let shop = RouteKey::new(Protocol::Http, "shop".parse()?)?;
 //! let mut routes = Routes::new();
-//! routes.update(&RouteChange::insert(shop.clone(), Place::Node(Boot(1)), 1));
-//! routes.update(&RouteChange::insert(shop.clone(), Place::Node(Boot(2)), 1));
+//! routes.update(&RouteChange::insert(shop.clone(), Place::Node(InstanceId(1)), 1));
+//! routes.update(&RouteChange::insert(shop.clone(), Place::Node(InstanceId(2)), 1));
 //!
 //! let upstreams = routes.upstreams(&shop);
 //! let health = |_instance| Some(PeerHealth::Alive);

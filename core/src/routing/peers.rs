@@ -1,13 +1,13 @@
 //! This node's view of the other nodes in the cluster.
 
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
 /// All nodes to which calls can be forwarded, keyed by instance ID. Nodes that are dead or have
 /// left are not included.
 ///
 /// Workers share one immutable snapshot, which the control plane replaces on each change.
-pub type Peers = BTreeMap<Boot, Peer>;
+pub type Peers = BTreeMap<InstanceId, Peer>;
 
 /// Another node in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]

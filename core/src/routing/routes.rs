@@ -5,7 +5,7 @@ use super::availability::Availability;
 use super::endpoint::EndpointId;
 use super::key::RouteKey;
 use super::shortcuts::Shortcuts;
-use crate::basics::id::{Boot, ConnId, WorkerId};
+use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::basics::sorted_map::SortedMap;
@@ -23,7 +23,7 @@ pub enum Place {
         conn: ConnId,
     },
     /// Another node that owns a tunnel for the endpoint. Each worker has its own link to that node.
-    Node(Boot),
+    Node(InstanceId),
 }
 
 impl Place {
@@ -112,11 +112,11 @@ const FAN: usize = 64;
 /// # Examples
 ///
 /// ```
-/// use pico_core::id::Boot;
+/// use pico_core::id::InstanceId;
 /// use pico_core::routing::{Place, RouteChange, RouteKey, Routes};
 ///
 /// let shop: RouteKey = "shop".parse()?;
-/// let target = Place::Node(Boot(1));
+/// let target = Place::Node(InstanceId(1));
 /// let mut routes = Routes::new();
 /// routes.update(&RouteChange::insert(shop.clone(), target, 2));
 ///

@@ -5,14 +5,14 @@ use super::choose::Loads;
 use super::key::RouteKey;
 use super::outliers::Rank;
 use super::routes::{Place, Routes, Upstream};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{narrow, wide};
 
 /// The shortcuts of each endpoint, each with the node that it bypasses.
-pub(super) type Shortcuts = SortedMap<RouteKey, Vec<(Place, Boot)>>;
+pub(super) type Shortcuts = SortedMap<RouteKey, Vec<(Place, InstanceId)>>;
 
 impl Routes {
     /// Registers the tunnel at `place` as a shortcut that bypasses the node `holder`, or
@@ -20,7 +20,12 @@ impl Routes {
     ///
     /// A shortcut is ignored if there are already too many. It then receives no calls, so its agent
     /// eventually closes it.
-    pub(crate) fn set_shortcut(&mut self, endpoint: RouteKey, place: Place, holder: Option<Boot>) {
+    pub(crate) fn set_shortcut(
+        &mut self,
+        endpoint: RouteKey,
+        place: Place,
+        holder: Option<InstanceId>,
+    ) {
         let table = Arc::make_mut(&mut self.shortcuts);
         let mut all = table.remove(&endpoint).unwrap_or_default();
         all.retain(|(other, _)| *other != place);
@@ -33,7 +38,7 @@ impl Routes {
 
     /// Returns the local tunnels that substitute for other nodes' upstreams of `endpoint`, each
     /// with the node that it bypasses.
-    pub(crate) fn substitutes(&self, endpoint: &RouteKey) -> &[(Place, Boot)] {
+    pub(crate) fn substitutes(&self, endpoint: &RouteKey) -> &[(Place, InstanceId)] {
         self.shortcuts.get(endpoint).map_or(&[], |all| all)
     }
 

@@ -16,7 +16,7 @@ use super::status;
 use super::tunnel::{CONSULT_PATH, LINK_PATH};
 use crate::access::auth::Token;
 use crate::access::rebinding;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -119,7 +119,7 @@ impl Admission {
         if self.is_standalone() || request.head.target() != LINK_PATH.as_bytes() {
             return Err(Reason::NotFound);
         }
-        node::read_boot(&request.head.fields).ok_or(Reason::BadRequest)?;
+        node::read_instance_id(&request.head.fields).ok_or(Reason::BadRequest)?;
         self.tunnel(request)
     }
 
@@ -169,7 +169,7 @@ impl Admission {
 
     /// Returns whether the node runs without a cluster.
     fn is_standalone(&self) -> bool {
-        self.config.instance_id == Boot(0)
+        self.config.instance_id == InstanceId(0)
     }
 }
 

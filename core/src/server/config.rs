@@ -9,7 +9,7 @@ use super::status::About;
 use super::stored_state::StoredState;
 use crate::access::endpoints::Rules;
 use crate::access::quotas::Quotas;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::cluster::history;
@@ -121,7 +121,7 @@ pub struct NodeConfig {
     pub node_id: String,
     /// The ID of this run of the node. With ID 0, the node is in no cluster and accepts no links.
     #[doc(hidden)]
-    pub instance_id: Boot,
+    pub instance_id: InstanceId,
     /// The cluster to join, or `None` for a standalone node.
     #[doc(hidden)]
     pub membership: Option<Membership>,
@@ -230,7 +230,7 @@ impl NodeConfig {
             slow_request: SLOW_DEFAULT,
             endpoint_metrics: 0,
             node_id: "pico".into(),
-            instance_id: Boot(0),
+            instance_id: InstanceId(0),
             membership: None,
             build_info: About::default(),
             management: false,

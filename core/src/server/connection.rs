@@ -6,7 +6,7 @@ use super::check::{Check, Decision};
 use super::message::{CallId, PendingCall};
 use super::shortcuts;
 use crate::access::auth::{Revocation, RevokedName, Token};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -226,7 +226,7 @@ pub(super) enum Action {
     /// Relay a shortcut between an agent and another node.
     Shortcut(shortcuts::Action),
     /// The tunnel has started serving this endpoint, possibly as a substitute for another node.
-    Serves(RouteKey, Option<Boot>),
+    Serves(RouteKey, Option<InstanceId>),
     /// The tunnel no longer accepts calls for this endpoint.
     Leaves(RouteKey, Reason),
     /// An agent has tried to register for this routing key, although the node is draining.
@@ -238,12 +238,12 @@ pub(super) enum Action {
     /// The tunnel has timed out, and stays open only for its TCP connections and upgraded calls.
     Retired,
     /// The outbound link to this node is open, and the peer has the expected instance ID.
-    LinkUp(Boot),
+    LinkUp(InstanceId),
     /// The linked node is draining and accepts no new calls.
-    LinkLeaving(Boot),
+    LinkLeaving(InstanceId),
     /// The outbound link can carry no more calls. Holds the error, unless either side closed the
     /// link on purpose.
-    LinkDown(Boot, Option<Why>),
+    LinkDown(InstanceId, Option<Why>),
     /// Log this event about a malformed request, unless there are too many.
     Malformed(Box<crate::interface::event::Event>),
     /// Log this event.

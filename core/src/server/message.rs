@@ -18,7 +18,7 @@ use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::PasswordResult;
 use crate::access::login::Identity;
 use crate::access::quotas::{QuotaDecision, QuotaRequest, RateKey, RateReceipt};
-use crate::basics::id::{AskId, Boot, ConnId, WorkerId};
+use crate::basics::id::{AskId, ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::Ring;
@@ -112,7 +112,7 @@ pub enum ToNode {
         /// The tunnel that is used as a shortcut.
         place: Place,
         /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
-        holder: Option<Boot>,
+        holder: Option<InstanceId>,
     },
     /// What the agent of a tunnel has stated. It precedes the message that adds the tunnel.
     Declared(Place, Declaration),
@@ -128,7 +128,7 @@ pub enum ToNode {
     /// For logs and status queries: a worker has ejected or restored a target.
     Ejection(Ejection),
     /// A worker failed to connect to this node, or lost its link to it.
-    LinkLost(Boot),
+    LinkLost(InstanceId),
     /// A worker's tunnel has stopped responding.
     Suspect(Place),
     /// This tunnel was suspected of being dead, and has now responded or closed.
@@ -261,7 +261,7 @@ pub enum ToWorker {
         /// The agent's tunnel.
         tunnel: Place,
         /// The entry node to which the agent should open a direct tunnel.
-        first: Boot,
+        first: InstanceId,
         /// Whether the agent should open the shortcut or close it.
         wanted: bool,
     },
@@ -270,7 +270,7 @@ pub enum ToWorker {
     /// The new list of the other nodes.
     Peers(Arc<Peers>),
     /// A worker failed to connect to this node, or lost its link to it.
-    LinkLost(Boot),
+    LinkLost(InstanceId),
     /// This tunnel may be dead: ping it, and avoid it until it responds.
     Suspect(Place),
     /// This tunnel was suspected of being dead, and has now responded or closed.

@@ -6,7 +6,7 @@ use super::{Invariant, InvariantChecker, Violation};
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
 use pico_core::gossip::Member;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use std::collections::BTreeMap;
 
 /// Checks that no node revives a dead member without a newer generation or incarnation.
@@ -44,7 +44,7 @@ type Version = (u64, u64);
 /// at that time.
 #[derive(Debug, Default)]
 pub struct Tombstones {
-    gone: BTreeMap<(MachineId, Boot), Version>,
+    gone: BTreeMap<(MachineId, InstanceId), Version>,
 }
 
 impl Tombstones {
@@ -103,7 +103,7 @@ mod tests {
 
     fn member(state: State, incarnation: u64) -> Member {
         Member {
-            boot: Boot(7),
+            boot: InstanceId(7),
             generation: 1,
             incarnation,
             state,

@@ -6,7 +6,7 @@ use crate::run::{Instance, Phase, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::Machine;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The gossip state of one node process.
@@ -61,7 +61,7 @@ pub(super) fn is_one_cluster(run: &Run) -> bool {
 }
 
 /// Maps each instance ID to the node process that it identifies.
-pub(super) fn owners<'a>(all: &[Gossiper<'a>]) -> BTreeMap<Boot, Gossiper<'a>> {
+pub(super) fn owners<'a>(all: &[Gossiper<'a>]) -> BTreeMap<InstanceId, Gossiper<'a>> {
     all.iter().map(|one| (one.gossip.me().boot, *one)).collect()
 }
 
@@ -75,20 +75,21 @@ pub(super) fn reachable_members(
     run: &Run,
     one: &Gossiper<'_>,
     live: &[Gossiper<'_>],
-) -> BTreeSet<Boot> {
-    let boots: BTreeSet<Boot> = live.iter().map(|other| other.gossip.me().boot).collect();
+) -> BTreeSet<InstanceId> {
+    let instance_ids: BTreeSet<InstanceId> =
+        live.iter().map(|other| other.gossip.me().boot).collect();
     if run.can_be_joined() {
-        return boots;
+        return instance_ids;
     }
     let mut reachable_members = BTreeSet::from([one.gossip.me().boot]);
     loop {
         let before = reachable_members.len();
         for other in live {
-            let mut heard: BTreeSet<Boot> =
+            let mut heard: BTreeSet<InstanceId> =
                 other.gossip.members().map(|member| member.boot).collect();
             heard.insert(other.gossip.me().boot);
             if !heard.is_disjoint(&reachable_members) {
-                reachable_members.extend(heard.intersection(&boots));
+                reachable_members.extend(heard.intersection(&instance_ids));
             }
         }
         if reachable_members.len() == before {

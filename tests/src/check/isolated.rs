@@ -5,7 +5,7 @@ use super::{Invariant, InvariantChecker, Violation};
 use crate::case::{Fault, Intrusion};
 use crate::run::{Phase, Run};
 use pico_core::gossip::Counts;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Checks that membership lists contain only real members and that foreign packets change no state.
@@ -29,10 +29,12 @@ impl InvariantChecker for Checker {
         let theirs = gossipers::foreign(run);
         let some = self.round_robin.of(&ours, run.phase == Phase::Idle);
         let owners = gossipers::owners(&ours);
-        let boots: BTreeSet<Boot> = gossipers::owners(&theirs).into_keys().collect();
+        let instance_ids: BTreeSet<InstanceId> = gossipers::owners(&theirs).into_keys().collect();
         let found = some.iter().find_map(|one| check_members(one, &owners).err());
         let found = found
-            .or_else(|| theirs.iter().find_map(|one| check_foreign_members(one, &boots).err()))
+            .or_else(|| {
+                theirs.iter().find_map(|one| check_foreign_members(one, &instance_ids).err())
+            })
             .or_else(|| some.iter().find_map(|one| check_packet_counts(run, one).err()))
             .or_else(|| some.iter().find_map(|one| check_intruder_effect(run, one).err()));
         match found {
@@ -43,7 +45,10 @@ impl InvariantChecker for Checker {
 }
 
 /// Checks that a node knows only members of its own cluster, with their correct IDs and addresses.
-fn check_members(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> Result<(), Finding> {
+fn check_members(
+    one: &Gossiper<'_>,
+    owners: &BTreeMap<InstanceId, Gossiper<'_>>,
+) -> Result<(), Finding> {
     for member in one.gossip.members() {
         let own = owners.get(&member.boot).map(|owner| owner.gossip.me());
         if own.is_none_or(|own| own.id != member.id || own.addr != member.addr) {
@@ -55,7 +60,7 @@ fn check_members(one: &Gossiper<'_>, owners: &BTreeMap<Boot, Gossiper<'_>>) -> R
 }
 
 /// Checks that a node of the second, unrelated cluster lists only members of that cluster.
-fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<Boot>) -> Result<(), Finding> {
+fn check_foreign_members(one: &Gossiper<'_>, theirs: &BTreeSet<InstanceId>) -> Result<(), Finding> {
     match one.gossip.members().find(|member| !theirs.contains(&member.boot)) {
         Some(member) => {
             let detail = format!("the foreign cluster has the member {member:?}");
@@ -145,7 +150,7 @@ mod tests {
         let settings = gossip::Settings {
             cluster: "sim".into(),
             keys: gossip::Ring::default(),
-            boot: Boot(99),
+            boot: InstanceId(99),
             generation: 1,
             id: NodeId::parse(b"stranger").expect("the node ID is valid"),
             addr: gossip_addr(98),

@@ -7,7 +7,7 @@ use crate::hash::Hash;
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
 use pico_core::gossip::directory::{Replica, RingLimits};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::routing::EndpointId;
 use std::collections::BTreeMap;
 
@@ -41,8 +41,8 @@ impl InvariantChecker for Checker {
 /// The history of every node's endpoint log, and how far each other node has replicated it.
 #[derive(Debug, Default)]
 pub struct Logs {
-    written: BTreeMap<Boot, Log>,
-    read: BTreeMap<(MachineId, Boot), Mark>,
+    written: BTreeMap<InstanceId, Log>,
+    read: BTreeMap<(MachineId, InstanceId), Mark>,
 }
 
 /// How far a node has replicated another node's endpoint log, together with that other node's

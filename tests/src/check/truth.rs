@@ -8,7 +8,7 @@ use crate::run::{Phase, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::directory::{Replica, weight_of};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::routing::{EndpointId, Place, Routes, Upstream};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -18,7 +18,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) struct Checker {
     round_robin: RoundRobin,
     /// The latest position of each node's endpoint log.
-    heads: BTreeMap<Boot, u64>,
+    heads: BTreeMap<InstanceId, u64>,
     /// When a change to any node's endpoint log was last observed.
     written: Instant,
 }
@@ -40,7 +40,7 @@ impl InvariantChecker for Checker {
         let Some(since) = gossipers::stable_since(run) else { return Ok(()) };
         let all: Vec<Gossiper<'_>> = gossipers::all(run).into_iter().filter(|one| one.up).collect();
         let now = run.world.now();
-        let heads: BTreeMap<Boot, u64> = all.iter().map(head).collect();
+        let heads: BTreeMap<InstanceId, u64> = all.iter().map(head).collect();
         if self.heads != heads {
             (self.heads, self.written) = (heads, now);
         }
@@ -51,12 +51,12 @@ impl InvariantChecker for Checker {
         let longest = self.heads.values().max().copied().unwrap_or(0);
         let propagated = now >= self.written + SPREAD + transfer_time(&run.case, longest);
         let wrong = some.iter().find_map(|one| {
-            let boots = gossipers::reachable_members(run, one, &all);
-            let logs = || if propagated { logs(one, &all, &boots) } else { None };
-            let known = members(one, &boots).or_else(logs);
+            let instance_ids = gossipers::reachable_members(run, one, &all);
+            let logs = || if propagated { logs(one, &all, &instance_ids) } else { None };
+            let known = members(one, &instance_ids).or_else(logs);
             known.or_else(|| {
                 if propagated {
-                    routes(run, one).or_else(|| records(run, one, &all, &boots))
+                    routes(run, one).or_else(|| records(run, one, &all, &instance_ids))
                 } else {
                     None
                 }
@@ -69,28 +69,32 @@ impl InvariantChecker for Checker {
     }
 }
 
-fn head(one: &Gossiper<'_>) -> (Boot, u64) {
-    let boot = one.gossip.me().boot;
-    (boot, one.gossip.directory(boot).map_or(0, Replica::head))
+fn head(one: &Gossiper<'_>) -> (InstanceId, u64) {
+    let instance_id = one.gossip.me().boot;
+    (instance_id, one.gossip.directory(instance_id).map_or(0, Replica::head))
 }
 
 /// Checks that the members that a node considers live are exactly the live nodes.
-fn members(one: &Gossiper<'_>, boots: &BTreeSet<Boot>) -> Option<Wrong> {
+fn members(one: &Gossiper<'_>, instance_ids: &BTreeSet<InstanceId>) -> Option<Wrong> {
     let me = one.gossip.me();
     let live = one.gossip.members().filter(|member| member.state.is_live());
-    let mut held: BTreeSet<Boot> = live.map(|member| member.boot).collect();
+    let mut held: BTreeSet<InstanceId> = live.map(|member| member.boot).collect();
     held.insert(me.boot);
-    let missing = boots.difference(&held).count();
-    let ghosts = held.difference(boots).count();
+    let missing = instance_ids.difference(&held).count();
+    let ghosts = held.difference(instance_ids).count();
     let detail = || format!("{} is missing {missing} live members and lists {ghosts} extra", me.id);
-    (held != *boots).then(|| (one.machine, detail()))
+    (held != *instance_ids).then(|| (one.machine, detail()))
 }
 
 /// Checks that a node has completely replicated the endpoint logs of the other nodes.
-fn logs(one: &Gossiper<'_>, all: &[Gossiper<'_>], boots: &BTreeSet<Boot>) -> Option<Wrong> {
-    all.iter().filter(|other| boots.contains(&other.gossip.me().boot)).find_map(|other| {
-        let (boot, head) = head(other);
-        let read = one.gossip.directory(boot).map(Replica::head);
+fn logs(
+    one: &Gossiper<'_>,
+    all: &[Gossiper<'_>],
+    instance_ids: &BTreeSet<InstanceId>,
+) -> Option<Wrong> {
+    all.iter().filter(|other| instance_ids.contains(&other.gossip.me().boot)).find_map(|other| {
+        let (instance_id, head) = head(other);
+        let read = one.gossip.directory(instance_id).map(Replica::head);
         let (me, other) = (&one.gossip.me().id, &other.gossip.me().id);
         let detail = || format!("{me} has replicated the log of {other} to {read:?} of {head}");
         (read != Some(head)).then(|| (one.machine, detail()))
@@ -102,7 +106,7 @@ fn logs(one: &Gossiper<'_>, all: &[Gossiper<'_>], boots: &BTreeSet<Boot>) -> Opt
 fn routes(run: &Run, one: &Gossiper<'_>) -> Option<Wrong> {
     let node = run.node_at(one.machine)?;
     let me = one.gossip.me();
-    let mut meant: BTreeMap<(EndpointId, Boot), u32> = BTreeMap::new();
+    let mut meant: BTreeMap<(EndpointId, InstanceId), u32> = BTreeMap::new();
     for member in one.gossip.members() {
         let entries = one.gossip.directory(member.boot).into_iter().flat_map(Replica::iter);
         for (endpoint, weight) in entries.filter(|(id, _)| id.is_route()) {
@@ -132,11 +136,11 @@ fn records(
     run: &Run,
     one: &Gossiper<'_>,
     all: &[Gossiper<'_>],
-    boots: &BTreeSet<Boot>,
+    instance_ids: &BTreeSet<InstanceId>,
 ) -> Option<Wrong> {
     let digest = |one: &Gossiper<'_>| Some(run.node_at(one.machine)?.records().summary().digest);
     let mine = digest(one)?;
-    let mut reachable = all.iter().filter(|other| boots.contains(&other.gossip.me().boot));
+    let mut reachable = all.iter().filter(|other| instance_ids.contains(&other.gossip.me().boot));
     let other = reachable.find(|other| digest(other) != Some(mine))?;
     let (me, other) = (&one.gossip.me().id, &other.gossip.me().id);
     Some((one.machine, format!("{me} and {other} have different records")))
@@ -171,12 +175,12 @@ fn tunnels(known: &Known<'_>) -> BTreeMap<EndpointId, u8> {
 }
 
 /// Returns the routes to other nodes, each with its weight.
-fn remote(known: &Known<'_>) -> BTreeMap<(EndpointId, Boot), u32> {
+fn remote(known: &Known<'_>) -> BTreeMap<(EndpointId, InstanceId), u32> {
     let mut held = BTreeMap::new();
     for (endpoint, upstreams) in known {
         for upstream in *upstreams {
-            if let Place::Node(boot) = upstream.place {
-                held.insert(((*endpoint).clone(), boot), upstream.weight);
+            if let Place::Node(instance_id) = upstream.place {
+                held.insert(((*endpoint).clone(), instance_id), upstream.weight);
             }
         }
     }

@@ -281,9 +281,9 @@ fn phase(windows: &[(Instant, Instant)], due: Instant) -> Phase {
 /// access logs.
 fn upstreams(run: &Run) -> BTreeMap<u64, Member> {
     let nodes = run.instances.of(Role::Node);
-    let boots =
+    let instances =
         nodes.filter_map(|instance| Some((run.gossip(instance)?.me().boot, instance.member)));
-    let boots: BTreeMap<_, _> = boots.collect();
+    let instances: BTreeMap<_, _> = instances.collect();
     let mut sent = BTreeMap::new();
     for (_, machine, note) in run.world.notes() {
         let Note::Request(request) = note else { continue };
@@ -296,7 +296,7 @@ fn upstreams(run: &Run) -> BTreeMap<u64, Member> {
                     .and_then(|node| node.workers().get(usize::from(worker.0)).copied());
                 worker.and_then(|worker| run.peer(worker, conn))
             }
-            Some(Place::Node(boot)) => boots.get(&boot).copied(),
+            Some(Place::Node(instance_id)) => instances.get(&instance_id).copied(),
             None => None,
         };
         sent.extend(id.zip(to));

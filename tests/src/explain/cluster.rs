@@ -8,7 +8,7 @@ use crate::gossip::Peer;
 use crate::kernel::MachineId;
 use crate::run::{Instance, Run};
 use pico_core::Instant;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use std::collections::BTreeMap;
 
 /// Returns whether the violated invariant is one of the gossip invariants (1 to 5).
@@ -30,7 +30,8 @@ pub(super) fn of(run: &Run, violation: &Violation) -> (Vec<String>, Vec<Line>, u
     let mut lines = Vec::new();
     let names = names(run);
     for instance in run.instances.of(Role::Node) {
-        let boot = boot(run, instance).map(|boot| format!(" as {boot:?}")).unwrap_or_default();
+        let boot =
+            instance_id(run, instance).map(|boot| format!(" as {boot:?}")).unwrap_or_default();
         let starts = if instance.number == 0 { "starts" } else { "restarts" };
         put(&mut lines, instance.started, &instance.name, format!("{starts}{boot}"));
         let ends = [(instance.stop_requested, "begins shutting down"), (instance.ended, "exits")];
@@ -58,21 +59,23 @@ fn put(lines: &mut Vec<Line>, at: Instant, who: &str, what: String) {
     lines.push(Line { at, until: at, who: who.to_owned(), what, because: None });
 }
 
-fn boot(run: &Run, instance: &Instance) -> Option<Boot> {
+fn instance_id(run: &Run, instance: &Instance) -> Option<InstanceId> {
     run.gossip(instance).map(|gossip| gossip.me().boot)
 }
 
 /// Maps each instance ID to its node's name.
-fn names(run: &Run) -> BTreeMap<Boot, String> {
+fn names(run: &Run) -> BTreeMap<InstanceId, String> {
     let instances = run.instances.of(Role::Node);
-    instances.filter_map(|instance| Some((boot(run, instance)?, instance.name.clone()))).collect()
+    instances
+        .filter_map(|instance| Some((instance_id(run, instance)?, instance.name.clone())))
+        .collect()
 }
 
 /// Adds the events that a node logged, including its membership changes.
 fn add_log_events(
     run: &Run,
     instance: &Instance,
-    names: &BTreeMap<Boot, String>,
+    names: &BTreeMap<InstanceId, String>,
     lines: &mut Vec<Line>,
 ) {
     let machine = instance.machines[0];
@@ -102,7 +105,7 @@ fn add_gossip_messages(
     run: &Run,
     instance: &Instance,
     until: Instant,
-    names: &BTreeMap<Boot, String>,
+    names: &BTreeMap<InstanceId, String>,
     lines: &mut Vec<Line>,
 ) {
     let machines: &[MachineId] = &instance.machines;
@@ -125,10 +128,10 @@ fn add_gossip_messages(
 }
 
 /// Replaces the instance IDs in `text` with node names.
-fn with_node_names(text: &str, names: &BTreeMap<Boot, String>) -> String {
-    names
-        .iter()
-        .fold(text.to_owned(), |text, (boot, name)| text.replace(&format!("{boot:?}"), name))
+fn with_node_names(text: &str, names: &BTreeMap<InstanceId, String>) -> String {
+    names.iter().fold(text.to_owned(), |text, (instance_id, name)| {
+        text.replace(&format!("{instance_id:?}"), name)
+    })
 }
 
 /// Describes the gossip message in a trace entry, or returns `None` if the entry has none.
@@ -153,12 +156,12 @@ mod tests {
     #[test]
     fn only_gossip_entries_of_a_trace_are_described() {
         let describe = |text| describe_gossip(text).unwrap_or_default();
-        let heard = "Datagram { from: 10.1.0.2:8004, gossip: Boot(7) says ping, ack }";
-        assert_eq!(describe(heard), "receives: Boot(7) says ping, ack");
-        let sent = "Datagram { to: 10.1.0.2:8004, gossip: Boot(7) says ping }";
-        assert_eq!(describe(sent), "sends to 10.1.0.2:8004: Boot(7) says ping");
-        let stream = "Received { conn: ConnId(3), gossip: Boot(7) says joining }";
-        assert_eq!(describe(stream), "receives on a stream: Boot(7) says joining");
+        let heard = "Datagram { from: 10.1.0.2:8004, gossip: InstanceId(7) says ping, ack }";
+        assert_eq!(describe(heard), "receives: InstanceId(7) says ping, ack");
+        let sent = "Datagram { to: 10.1.0.2:8004, gossip: InstanceId(7) says ping }";
+        assert_eq!(describe(sent), "sends to 10.1.0.2:8004: InstanceId(7) says ping");
+        let stream = "Received { conn: ConnId(3), gossip: InstanceId(7) says joining }";
+        assert_eq!(describe(stream), "receives on a stream: InstanceId(7) says joining");
         let numbers =
             "Letter { to: Node, letter: Numbers { gossip: Some(GossipNumbers { a: 1 }) } }";
         assert_eq!(describe_gossip(numbers), None);

@@ -7,7 +7,7 @@ use pico_core::Seed;
 use pico_core::gossip::seal::{OVERHEAD, Opened, Seal, Unopened};
 use pico_core::gossip::wire::{self, Message};
 use pico_core::gossip::{Key, Ring};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 
 /// Checks that packets survive a decode and encode round trip. Uses `data` both as a raw packet and
 /// as choices that generate one.
@@ -21,11 +21,11 @@ pub(super) fn packets(data: &[u8]) {
 pub(super) fn sealed(data: &[u8]) {
     let mut choices = Choices::new(data);
     let ring: Ring = [Key::new([7; 32])].into_iter().collect();
-    let seal = |boot| Seal::new(&ring, "pico", Boot(boot), &Seed::from_u64(boot));
+    let seal = |instance| Seal::new(&ring, "pico", InstanceId(instance), &Seed::from_u64(instance));
     let (mut one, mut two) =
         (seal(1).expect("the ring has a key"), seal(2).expect("the ring has a key"));
     assert!(two.open(data).is_err(), "arbitrary bytes were decrypted");
-    let to = *choices.pick(&[Boot(2), Boot(0), Boot(3)]);
+    let to = *choices.pick(&[InstanceId(2), InstanceId(0), InstanceId(3)]);
     let inside = draw_packet(&mut choices);
     let intact = one.seal(to, &inside);
     assert_eq!(intact.len(), inside.len() + OVERHEAD);
@@ -40,8 +40,8 @@ pub(super) fn sealed(data: &[u8]) {
     }
     assert!(matches!(two.open(&altered), Err(Unopened::Strange { .. })));
     let opened = two.open(&intact).ok();
-    let expected = Opened { bytes: inside.into(), ours: to == Boot(2) };
-    assert_eq!(opened, (to != Boot(3)).then_some(expected));
+    let expected = Opened { bytes: inside.into(), ours: to == InstanceId(2) };
+    assert_eq!(opened, (to != InstanceId(3)).then_some(expected));
     assert!(two.open(&intact).is_err(), "a replayed datagram was accepted");
 }
 

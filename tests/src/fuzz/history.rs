@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 use pico_core::head::{Fields, valid_value};
-use pico_core::id::{Boot, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::history::{
     Action, Agent, AgentFilter, Cause, History, Input, Introduction, Observation, OfflineFilter,
     Options, Outcome, TunnelChange, WebhookOptions, Window,
@@ -25,7 +25,7 @@ pub(super) fn values(data: &[u8]) {
     let mut options = Options::default();
     options.webhook = Some(WebhookOptions::default());
     let (mut now, seed) = (Instant::ZERO, Seed::from_u64(1));
-    let mut history = History::new(now, 1_800_000_000_000, (Boot(1), "a"), options, &seed);
+    let mut history = History::new(now, 1_800_000_000_000, (InstanceId(1), "a"), options, &seed);
     let id: EndpointId = "web".parse().expect("the name is valid");
     let place = Place::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
     let tunnel = |change| Input::Observed(Observation::Tunnel(id.clone(), place, change));

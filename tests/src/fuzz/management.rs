@@ -5,7 +5,7 @@
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::auth::Grant;
 use pico_core::host::{Action, Host as _, Input, Port};
-use pico_core::id::{Boot, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::management::{CredentialCheck, Index, decode_page, reconcile};
 use pico_core::internal::records::{self, Kind, NEVER, Record};
 use pico_core::internal::revocations;
@@ -144,7 +144,7 @@ impl Api {
 }
 
 fn index<'a>(all: impl Iterator<Item = &'a Record>) -> Index {
-    let mut records = records::Machine::new(records::Options::new(Boot(1)));
+    let mut records = records::Machine::new(records::Options::new(InstanceId(1)));
     let mut index = Index::new(false);
     for record in all {
         records.adopt(record.clone()).expect("a page fits");

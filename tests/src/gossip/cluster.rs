@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::gossip::{self, NodeId, Pace, Settings, State};
 use pico_core::host::{Address, Port};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::routing::EndpointId;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -20,7 +20,7 @@ pub struct Cluster {
     pub machines: BTreeMap<usize, MachineId>,
     /// The ground truth: the endpoints and weights that each peer process was configured to serve,
     /// by instance ID.
-    pub truth: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
+    pub truth: BTreeMap<InstanceId, BTreeMap<EndpointId, u8>>,
     pace: Pace,
     /// The cluster keys given to peers that start from now on.
     pub keys: gossip::Ring,
@@ -48,24 +48,30 @@ impl Cluster {
     }
 
     /// Starts the peer with index `at`, or restarts it after its process has exited.
-    pub fn start(&mut self, at: usize, seeds: &[usize]) -> Boot {
+    pub fn start(&mut self, at: usize, seeds: &[usize]) -> InstanceId {
         self.start_as(at, &format!("node-{at}"), seeds, GENERATION + self.millis())
     }
 
     /// Starts or restarts the peer with index `at`, using the given node ID and gossip generation.
-    pub fn start_as(&mut self, at: usize, id: &str, seeds: &[usize], generation: u64) -> Boot {
+    pub fn start_as(
+        &mut self,
+        at: usize,
+        id: &str,
+        seeds: &[usize],
+        generation: u64,
+    ) -> InstanceId {
         let member = Member { role: Role::Node, at };
         let process = self.world.process(member);
         if self.machines.contains_key(&at) {
             self.world.restart(process);
         }
         self.starts += 1;
-        let boot = Boot(self.starts.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        let instance = InstanceId(self.starts.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
         let addr = door(at);
         let settings = Settings {
             cluster: "test".into(),
             keys: self.keys.clone(),
-            boot,
+            boot: instance,
             generation,
             id: NodeId::parse(id.as_bytes()).expect("the generated name is valid"),
             addr,
@@ -79,16 +85,16 @@ impl Cluster {
         self.world.bind(addr, machine);
         self.world.set_cluster_keys(machine, &self.keys, "test");
         self.machines.insert(at, machine);
-        self.truth.insert(boot, BTreeMap::new());
+        self.truth.insert(instance, BTreeMap::new());
         let seeds = seeds.iter().map(|seed| door(*seed)).collect();
         self.world.send(machine, Order::Seeds(seeds));
-        boot
+        instance
     }
 
     /// Sets the number of upstreams that a peer has for an endpoint.
     pub fn serve(&mut self, at: usize, endpoint: &str, upstreams: u32) {
         let endpoint = EndpointId::parse(endpoint.as_bytes()).expect("the generated name is valid");
-        let truth = self.truth.entry(self.boot(at)).or_default();
+        let truth = self.truth.entry(self.instance_id(at)).or_default();
         match gossip::directory::weight_of(upstreams) {
             0 => truth.remove(&endpoint),
             weight => truth.insert(endpoint.clone(), weight),
@@ -113,7 +119,7 @@ impl Cluster {
     }
 
     /// Returns a peer's instance ID.
-    pub fn boot(&self, at: usize) -> Boot {
+    pub fn instance_id(&self, at: usize) -> InstanceId {
         self.peer(at).gossip.me().boot
     }
 
@@ -152,42 +158,42 @@ impl Cluster {
     /// any.
     pub fn differs(&self) -> Option<String> {
         let up = self.up();
-        let boots: BTreeSet<Boot> = up.iter().map(|at| self.boot(*at)).collect();
+        let instances: BTreeSet<InstanceId> = up.iter().map(|at| self.instance_id(*at)).collect();
         let nothing = BTreeMap::new();
         for at in up {
             let peer = self.peer(at);
             let held = peer.gossip.held();
-            if held.members - held.gone + 1 != boots.len() {
+            if held.members - held.gone + 1 != instances.len() {
                 return Some(format!(
                     "node-{at} has {} members, with {} running",
                     held.members,
-                    boots.len()
+                    instances.len()
                 ));
             }
-            let mut live: BTreeSet<Boot> = peer
+            let mut live: BTreeSet<InstanceId> = peer
                 .gossip
                 .members()
                 .filter(|member| member.state.is_live())
                 .map(|member| member.boot)
                 .collect();
             live.insert(peer.gossip.me().boot);
-            if live != boots {
-                let missing = boots.difference(&live).count();
-                let more = live.difference(&boots).count();
+            if live != instances {
+                let missing = instances.difference(&live).count();
+                let more = live.difference(&instances).count();
                 return Some(format!(
                     "node-{at} has {missing} missing and {more} extra live members"
                 ));
             }
-            for boot in &boots {
-                let truth = self.truth.get(boot).unwrap_or(&nothing);
+            for instance in &instances {
+                let truth = self.truth.get(instance).unwrap_or(&nothing);
                 let entries = || truth.iter().map(|(endpoint, weight)| (endpoint, *weight));
-                let held = peer.gossip.directory(*boot);
+                let held = peer.gossip.directory(*instance);
                 if !held.is_some_and(|replica| replica.iter().eq(entries())) {
-                    return Some(format!("node-{at} has the wrong directory for {boot:?}"));
+                    return Some(format!("node-{at} has the wrong directory for {instance:?}"));
                 }
-                let told = peer.routes.get(boot).unwrap_or(&nothing);
-                if *boot != peer.gossip.me().boot && told != truth {
-                    return Some(format!("node-{at} reported the wrong routes for {boot:?}"));
+                let told = peer.routes.get(instance).unwrap_or(&nothing);
+                if *instance != peer.gossip.me().boot && told != truth {
+                    return Some(format!("node-{at} reported the wrong routes for {instance:?}"));
                 }
             }
         }
@@ -203,9 +209,11 @@ impl Cluster {
 
     /// Returns how many times a peer declared a running peer dead.
     pub fn false_deaths(&self) -> usize {
-        let up: BTreeSet<Boot> = self.up().iter().map(|at| self.boot(*at)).collect();
-        let wrong =
-            |told: &Told| matches!(told, Told::Member(boot, State::Dead) if up.contains(boot));
+        let up: BTreeSet<InstanceId> = self.up().iter().map(|at| self.instance_id(*at)).collect();
+        let wrong = |told: &Told| {
+            matches!(told, Told::Member(instance, State::Dead)
+                if up.contains(instance))
+        };
         let of = |at: usize| self.peer(at).told.iter().filter(|(_, told)| wrong(told)).count();
         self.up().into_iter().map(of).sum()
     }
@@ -215,9 +223,9 @@ impl Cluster {
     pub fn endpoints(&self) -> usize {
         let up = self.up();
         let Some(peer) = up.first().map(|at| self.peer(*at)) else { return 0 };
-        let boots = up.iter().map(|at| self.boot(*at));
-        boots
-            .filter_map(|boot| peer.gossip.directory(boot))
+        let instances = up.iter().map(|at| self.instance_id(*at));
+        instances
+            .filter_map(|instance| peer.gossip.directory(instance))
             .map(gossip::directory::Replica::len)
             .sum()
     }

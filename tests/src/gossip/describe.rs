@@ -21,26 +21,30 @@ fn message(message: &Message) -> String {
             member.id, member.boot, member.state, member.generation, member.incarnation
         ),
         Message::Standing(standing) => format!("{standing:?}"),
-        Message::Who(boot) => format!("member query for {boot:?}"),
+        Message::Who(instance) => format!("member query for {instance:?}"),
         Message::Root(hash) => format!("state hash {hash:x}"),
         Message::Heads { heads, .. } => format!("positions of {} logs", heads.len()),
-        Message::Ops { boot, first, ops } => {
+        Message::Ops { boot: instance, first, ops } => {
             let last = first.saturating_add(ops.len() as u64).saturating_sub(1);
-            format!("ops {first} to {last} of {boot:?}")
+            format!("ops {first} to {last} of {instance:?}")
         }
-        Message::Want { boot, after } => format!("request for the ops of {boot:?} after {after}"),
-        Message::Behind { boot, head } => format!("ops of {boot:?} truncated, head {head}"),
-        Message::PageWant { boot, after: None } => {
-            format!("request for the first page of {boot:?}")
+        Message::Want { boot: instance, after } => {
+            format!("request for the ops of {instance:?} after {after}")
         }
-        Message::PageWant { boot, after: Some(key) } => {
-            format!("request for the page of {boot:?} after {key}")
+        Message::Behind { boot: instance, head } => {
+            format!("ops of {instance:?} truncated, head {head}")
         }
-        Message::Page { boot, head, last, entries } => {
+        Message::PageWant { boot: instance, after: None } => {
+            format!("request for the first page of {instance:?}")
+        }
+        Message::PageWant { boot: instance, after: Some(key) } => {
+            format!("request for the page of {instance:?} after {key}")
+        }
+        Message::Page { boot: instance, head, last, entries } => {
             let keys = entries.first().zip(entries.last());
             let keys = keys.map(|(a, b)| format!(", from {} to {}", a.endpoint, b.endpoint));
             format!(
-                "a page of {boot:?} at {head}: {} entries{}{}",
+                "a page of {instance:?} at {head}: {} entries{}{}",
                 entries.len(),
                 keys.unwrap_or_default(),
                 if *last { ", the last one" } else { "" }

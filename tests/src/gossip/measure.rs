@@ -145,10 +145,12 @@ pub fn slow_nodes(setting: &Setting, slow: usize, lasts: Duration) -> usize {
         at += Duration::from_secs(12);
     }
     let mut cluster = Cluster::whole(&case, Pace::default());
-    let healthy: BTreeSet<_> = (slow..setting.nodes).map(|at| cluster.boot(at)).collect();
+    let healthy: BTreeSet<_> = (slow..setting.nodes).map(|at| cluster.instance_id(at)).collect();
     cluster.pass(lasts);
-    let wrong =
-        |told: &Told| matches!(told, Told::Member(boot, State::Dead) if healthy.contains(boot));
+    let wrong = |told: &Told| {
+        matches!(told, Told::Member(instance, State::Dead)
+            if healthy.contains(instance))
+    };
     let of = |at| cluster.peer(at).told.iter().filter(|(_, told)| wrong(told)).count();
     (slow..setting.nodes).map(of).sum()
 }
@@ -158,9 +160,9 @@ fn converge(setting: &Setting) -> Option<Sample> {
     cluster.pass(SETTLE);
     let from = pick(setting);
     cluster.serve(from, "web", 1);
-    let boot = cluster.boot(from);
+    let instance = cluster.instance_id(from);
     let knows = |cluster: &Cluster| {
-        let has = |at| cluster.peer(at).gossip.directory(boot).is_some_and(|d| d.head() == 1);
+        let has = |at| cluster.peer(at).gossip.directory(instance).is_some_and(|d| d.head() == 1);
         cluster.up().into_iter().all(has)
     };
     let took = cluster.until(TIMEOUT, knows)?;
@@ -171,12 +173,12 @@ fn detect(setting: &Setting) -> Option<Sample> {
     let mut cluster = Cluster::whole(&setting.case(), Pace::default());
     cluster.pass(probe_warm_up(setting.nodes));
     let who = pick(setting);
-    let boot = cluster.boot(who);
+    let instance = cluster.instance_id(who);
     cluster.crash(who);
     let took = cluster.until(TIMEOUT, |cluster| {
         let dead = |at| {
             let mut members = cluster.peer(at).gossip.members();
-            members.all(|member| member.boot != boot || member.state == State::Dead)
+            members.all(|member| member.boot != instance || member.state == State::Dead)
         };
         cluster.up().into_iter().all(dead)
     })?;
@@ -187,12 +189,12 @@ fn suspect(setting: &Setting) -> Option<Sample> {
     let mut cluster = Cluster::whole(&setting.case(), Pace::default());
     cluster.pass(probe_warm_up(setting.nodes));
     let who = pick(setting);
-    let boot = cluster.boot(who);
+    let instance = cluster.instance_id(who);
     cluster.crash(who);
     let took = cluster.until(TIMEOUT, |cluster| {
         let suspects = |at| {
             let mut members = cluster.peer(at).gossip.members();
-            members.any(|member| member.boot == boot && member.state == State::Suspect)
+            members.any(|member| member.boot == instance && member.state == State::Suspect)
         };
         cluster.up().into_iter().any(suspects)
     })?;
@@ -272,7 +274,7 @@ fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
             let turn = made / setting.nodes as u64;
             let upstreams = u32::from((turn / NAMES).is_multiple_of(2));
             if tracked.len() < TRACKED_MAX {
-                let head = cluster.peer(at).gossip.directory(cluster.boot(at))?.head();
+                let head = cluster.peer(at).gossip.directory(cluster.instance_id(at))?.head();
                 tracked.push(TrackedChange { since: now, at, head, committed: false });
             }
             cluster.serve(at, &format!("e-{}", turn % NAMES), upstreams);
@@ -308,12 +310,12 @@ struct TrackedChange {
 impl TrackedChange {
     /// Returns whether the change has reached every running node.
     fn is_known(&mut self, cluster: &Cluster) -> bool {
-        let boot = cluster.boot(self.at);
+        let instance = cluster.instance_id(self.at);
         let head = |at| {
             cluster
                 .peer(at)
                 .gossip
-                .directory(boot)
+                .directory(instance)
                 .map_or(0, pico_core::gossip::directory::Replica::head)
         };
         let own = head(self.at);

@@ -2,7 +2,7 @@
 
 use super::measure::Names;
 use pico_core::gossip::directory::{Fetch, FetchLimits, Op, Page, Replica, RingLimits, Step};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
 use std::fs;
 
@@ -32,7 +32,7 @@ pub fn memory(nodes: usize, endpoints: usize, names: Names) -> Option<Memory> {
     let mut routes = Routes::new();
     for (node, replica) in fetched.iter().enumerate() {
         for (endpoint, weight) in replica.iter() {
-            let place = Place::Node(Boot(node as u64 + 1));
+            let place = Place::Node(InstanceId(node as u64 + 1));
             let upstream = Upstream { place, weight: u32::from(weight) };
             routes.apply(&Change::Put(endpoint.clone(), upstream));
         }

@@ -4,7 +4,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use core::net::SocketAddr;
 use pico_core::gossip::{Action, CONSULT_MAX, Input, Machine as Gossip, Pace, State};
 use pico_core::host::{self, Host};
-use pico_core::id::{AskId, Boot, ConnId, ConnIds, ConnMap, Side};
+use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, InstanceId, Side};
 use pico_core::note::Note;
 use pico_core::routing::EndpointId;
 use pico_core::{Instant, Machine, Outbox};
@@ -27,7 +27,7 @@ pub enum Order {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Told {
     /// A cluster member changed to this membership state.
-    Member(Boot, State),
+    Member(InstanceId, State),
     /// The peer is ready. The flag is `true` if its initial sync was complete.
     Ready(bool),
     /// The peer exited because another node has the same node ID.
@@ -48,7 +48,7 @@ pub struct Peer {
     /// Bytes of sync requests and responses sent and received, including estimated overhead.
     pub consulted_bytes: u64,
     /// The endpoints of each cluster member, accumulated from the changes that gossip reported.
-    pub routes: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
+    pub routes: BTreeMap<InstanceId, BTreeMap<EndpointId, u8>>,
     conns: ConnMap<SyncConn>,
     ids: ConnIds,
     asks: u64,
@@ -119,8 +119,8 @@ impl Peer {
                 }
             }
             Action::Member { member, .. } => self.note(Told::Member(member.boot, member.state)),
-            Action::Serves { boot, changes } => {
-                let routes = self.routes.entry(boot).or_default();
+            Action::Serves { boot: instance, changes } => {
+                let routes = self.routes.entry(instance).or_default();
                 for change in changes {
                     match change.weight {
                         0 => routes.remove(&change.endpoint),

@@ -317,9 +317,9 @@ impl World {
         found.running = true;
         if !std::mem::replace(&mut found.powered, true) {
             found.boots += 1;
-            let (member, boots) = (found.member, found.boots);
+            let (member, instances) = (found.member, found.boots);
             self.out.net.power_on(process);
-            self.processes[process.0].clock = self.clock(member, boots);
+            self.processes[process.0].clock = self.clock(member, instances);
         }
     }
 
@@ -359,8 +359,8 @@ impl World {
         &mut machine.expect("the state machine has the requested type").host
     }
 
-    fn clock(&self, member: Member, boots: u64) -> Clock {
-        let mut dice = self.seed.fork(&member.name()).fork_at("clock", boots).roll();
+    fn clock(&self, member: Member, instances: u64) -> Clock {
+        let mut dice = self.seed.fork(&member.name()).fork_at("clock", instances).roll();
         Clock::new(dice.below(OFFSET_NANOS), self.plan.drift(member))
     }
 

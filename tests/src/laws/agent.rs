@@ -17,7 +17,7 @@ use pico_core::agent::{
 use pico_core::endpoints::PasswordCheck;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
-use pico_core::id::{AskId, Boot, ConnId, WorkerId};
+use pico_core::id::{AskId, ConnId, InstanceId, WorkerId};
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
 use pico_core::rpc::{Identity, Role};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
@@ -111,8 +111,8 @@ impl Agent {
         if !conn.head.ends_with(b"\r\n\r\n") {
             return None;
         }
-        let boot = if named { 2 + u64::from(which > 5) } else { 0 };
-        let mut text = upgrade_response(&conn.head, Boot(boot));
+        let instance = if named { 2 + u64::from(which > 5) } else { 0 };
+        let mut text = upgrade_response(&conn.head, InstanceId(instance));
         let mut node = Peer::new(now, Role::Acceptor, &limits);
         node.log_in(has_passwords(&limits));
         text.extend(node.turn(now, None));
@@ -229,9 +229,10 @@ impl Subject for Agent {
         if let (true, Step::Bytes(at, _) | Step::Stall(at, _) | Step::Take(at, _)) =
             (self.shortcuts, step)
         {
-            events.extend(
-                self.run_nodes(now, Some((*at, &Act::Shortcut(Boot(4 + *at as u64 % 2), *at < 6)))),
-            );
+            events.extend(self.run_nodes(
+                now,
+                Some((*at, &Act::Shortcut(InstanceId(4 + *at as u64 % 2), *at < 6))),
+            ));
         }
         let event = match step {
             Step::Node(..) => None,

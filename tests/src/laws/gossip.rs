@@ -14,7 +14,7 @@ use pico_core::gossip::{
     Settings, State,
 };
 use pico_core::host::DATAGRAM_MAX;
-use pico_core::id::{AskId, Boot};
+use pico_core::id::{AskId, InstanceId};
 use pico_core::routing::EndpointId;
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -23,16 +23,16 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Default, Debug)]
 pub struct Gossip {
     /// Outgoing sync requests that are still pending.
-    consults: VecDeque<(AskId, Boot)>,
+    consults: VecDeque<(AskId, InstanceId)>,
     /// Incoming sync requests that the machine has not answered yet.
     asked: Vec<AskId>,
     asks: u64,
     /// The pings that the machine has sent: sequence number, target and address.
-    pings: VecDeque<(u64, Boot, SocketAddr)>,
+    pings: VecDeque<(u64, InstanceId, SocketAddr)>,
     /// The last membership state that the machine reported for each node.
-    reported: BTreeMap<Boot, State>,
+    reported: BTreeMap<InstanceId, State>,
     /// The endpoints of each node, accumulated from the changes that the machine reported.
-    routes: BTreeMap<Boot, BTreeMap<EndpointId, u8>>,
+    routes: BTreeMap<InstanceId, BTreeMap<EndpointId, u8>>,
 }
 
 /// One step of a script for the gossip state machine.
@@ -46,7 +46,7 @@ pub enum Step {
     Asked(Vec<u8>),
     /// A pending sync request gets a response, optionally from a node with a different instance ID
     /// than the one it was sent to.
-    Answered(usize, Option<Boot>, Vec<u8>),
+    Answered(usize, Option<InstanceId>, Vec<u8>),
     /// A pending sync request fails without a response.
     Unanswered(usize),
     /// The machine receives this many seed addresses.
@@ -54,7 +54,7 @@ pub enum Step {
     /// The number of local upstreams of an endpoint changes.
     Serve(&'static str, u32),
     /// The link to another node fails.
-    LinkLost(Boot),
+    LinkLost(InstanceId),
     /// The node starts to drain.
     Drain,
     /// The node leaves the cluster.
@@ -68,7 +68,7 @@ pub enum Step {
 pub fn draw_packet(choices: &mut Choices) -> Vec<u8> {
     let mut out = BytesMut::new();
     let cluster = if choices.chance(1, 32) { "another" } else { CLUSTER };
-    Envelope { cluster, from: draw_boot(choices) }.put(&mut out);
+    Envelope { cluster, from: draw_instance_id(choices) }.put(&mut out);
     out.extend_from_slice(&draw_messages(choices));
     let mut bytes = out.to_vec();
     match choices.below(16) {
@@ -87,37 +87,46 @@ pub fn draw_packet(choices: &mut Choices) -> Vec<u8> {
 /// Generates one gossip message about a small set of instance IDs.
 pub fn draw_message(choices: &mut Choices) -> Message {
     let kind = choices.below(20);
-    let boot = draw_boot(choices);
+    let instance = draw_instance_id(choices);
     match kind {
-        0..=4 => Message::Member(draw_member(choices, boot)),
+        0..=4 => Message::Member(draw_member(choices, instance)),
         5..=7 => {
             let (incarnation, state) = (draw_number(choices), *choices.pick(&State::ALL));
-            Message::Standing(Standing { boot, incarnation, state, by: draw_boot(choices) })
+            Message::Standing(Standing {
+                boot: instance,
+                incarnation,
+                state,
+                by: draw_instance_id(choices),
+            })
         }
-        8 => Message::Ping { seq: draw_number(choices), target: boot },
+        8 => Message::Ping { seq: draw_number(choices), target: instance },
         9 => Message::Ack { seq: draw_number(choices) },
-        10 => Message::Relay { seq: draw_number(choices), target: boot, addr: draw_addr(choices) },
+        10 => {
+            Message::Relay { seq: draw_number(choices), target: instance, addr: draw_addr(choices) }
+        }
         11 => Message::Nack { seq: draw_number(choices) },
-        12 => Message::Who(boot),
+        12 => Message::Who(instance),
         13 => Message::Root(draw_number(choices)),
         14 | 15 => {
             let scope = *choices.pick(&[Scope::Some, Scope::All, Scope::Latest]);
             let head = |choices: &mut Choices| Head {
-                boot: draw_boot(choices),
+                boot: draw_instance_id(choices),
                 incarnation: draw_number(choices),
                 head: draw_number(choices),
             };
             let heads = (0..choices.below(5)).map(|_| head(choices)).collect();
             Message::Heads { scope, heads }
         }
-        16 | 17 => Message::Ops { boot, first: draw_number(choices), ops: draw_ops(choices) },
+        16 | 17 => {
+            Message::Ops { boot: instance, first: draw_number(choices), ops: draw_ops(choices) }
+        }
         18 => match choices.below(3) {
-            0 => Message::Want { boot, after: draw_number(choices) },
-            1 => Message::Behind { boot, head: draw_number(choices) },
+            0 => Message::Want { boot: instance, after: draw_number(choices) },
+            1 => Message::Behind { boot: instance, head: draw_number(choices) },
             _ => {
                 let name = draw_name(choices);
                 let after = choices.chance(1, 2).then(|| name.parse().expect("a valid name"));
-                Message::PageWant { boot, after }
+                Message::PageWant { boot: instance, after }
             }
         },
         _ => {
@@ -125,7 +134,7 @@ pub fn draw_message(choices: &mut Choices) -> Message {
             entries.sort_unstable_by(|one, other| one.endpoint.cmp(&other.endpoint));
             entries.dedup_by(|one, other| one.endpoint == other.endpoint);
             let (head, last) = (draw_number(choices), choices.chance(1, 2));
-            Message::Page { boot, head, last, entries }
+            Message::Page { boot: instance, head, last, entries }
         }
     }
 }
@@ -138,8 +147,17 @@ pub(super) fn draw_messages(choices: &mut Choices) -> Vec<u8> {
     out.to_vec()
 }
 
-pub(super) fn draw_boot(choices: &mut Choices) -> Boot {
-    *choices.pick(&[Boot(2), Boot(3), ME, Boot(4), Boot(6), Boot(7), Boot(2), Boot(0)])
+pub(super) fn draw_instance_id(choices: &mut Choices) -> InstanceId {
+    *choices.pick(&[
+        InstanceId(2),
+        InstanceId(3),
+        ME,
+        InstanceId(4),
+        InstanceId(6),
+        InstanceId(7),
+        InstanceId(2),
+        InstanceId(0),
+    ])
 }
 
 fn draw_name(choices: &mut Choices) -> &'static str {
@@ -167,8 +185,8 @@ fn draw_ops(choices: &mut Choices) -> Vec<Op> {
 /// Generates a node's membership record. The node ID usually follows from the instance ID, with
 /// deliberate duplicates: instance IDs 2 and 4 share a node ID, and 6 and 7 have the ID of the node
 /// under test.
-fn draw_member(choices: &mut Choices, boot: Boot) -> Member {
-    let usual = match boot.0 {
+fn draw_member(choices: &mut Choices, instance: InstanceId) -> Member {
+    let usual = match instance.0 {
         2 | 4 => "two",
         3 => "three",
         _ => "me",
@@ -179,7 +197,7 @@ fn draw_member(choices: &mut Choices, boot: Boot) -> Member {
     let notes =
         (0..choices.below(3)).map(|key| (u8::try_from(key).expect("the index fits"), "x".into()));
     Member {
-        boot,
+        boot: instance,
         generation,
         incarnation: draw_number(choices),
         state: *choices.pick(&State::ALL),
@@ -194,7 +212,7 @@ pub(super) fn addr(which: u16) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], 8000 + which))
 }
 
-fn packet(from: Boot, messages: &[u8]) -> BytesMut {
+fn packet(from: InstanceId, messages: &[u8]) -> BytesMut {
     let mut out = BytesMut::new();
     Envelope { cluster: CLUSTER, from }.put(&mut out);
     out.extend_from_slice(messages);
@@ -224,7 +242,7 @@ impl Gossip {
         Input::Asked { ask: AskId(self.asks), bytes: Bytes::copy_from_slice(bytes) }
     }
 
-    fn consult(&mut self, which: usize) -> Option<(AskId, Boot)> {
+    fn consult(&mut self, which: usize) -> Option<(AskId, InstanceId)> {
         self.consults.remove(which.checked_rem(self.consults.len())?)
     }
 
@@ -270,13 +288,13 @@ impl Subject for Gossip {
             14..=17 => Step::Ack(which, draw_messages(choices)),
             18..=20 => Step::Asked(draw_packet(choices)),
             21..=24 => {
-                let other = choices.chance(1, 8).then(|| draw_boot(choices));
+                let other = choices.chance(1, 8).then(|| draw_instance_id(choices));
                 Step::Answered(which, other, draw_messages(choices))
             }
             25 => Step::Unanswered(which),
             26 => Step::Seeds(from),
             27 => Step::Serve(draw_name(choices), u32::from(choices.byte())),
-            28 => Step::LinkLost(draw_boot(choices)),
+            28 => Step::LinkLost(draw_instance_id(choices)),
             29 => Step::Sleep(choices.span()),
             30 if choices.chance(1, 4) => Step::Leave,
             30 => Step::Drain,
@@ -292,11 +310,11 @@ impl Subject for Gossip {
             Step::Ack(which, messages) => {
                 let len = self.pings.len();
                 let Some(at) = which.checked_rem(len) else { return Vec::new() };
-                let Some((seq, boot, from)) = self.pings.remove(len - 1 - at) else {
+                let Some((seq, instance, from)) = self.pings.remove(len - 1 - at) else {
                     return Vec::new();
                 };
-                let boot = if boot == Boot(0) { Boot(2) } else { boot };
-                let mut bytes = packet(boot, messages);
+                let instance = if instance == InstanceId(0) { InstanceId(2) } else { instance };
+                let mut bytes = packet(instance, messages);
                 Message::Ack { seq }.put(&mut bytes);
                 Input::Datagram { from, bytes }
             }
@@ -315,7 +333,7 @@ impl Subject for Gossip {
                 endpoint: name.parse().expect("a valid name"),
                 upstreams: *upstreams,
             },
-            Step::LinkLost(boot) => Input::LinkLost(*boot),
+            Step::LinkLost(instance) => Input::LinkLost(*instance),
             Step::Drain => Input::Drain,
             Step::Leave => Input::Leave,
             Step::Sleep(span) => return vec![Event::Sleep(*span)],
@@ -352,8 +370,8 @@ impl Subject for Gossip {
                 }
             }
             Action::Member { member, before } => self.record_member(&member, before),
-            Action::Serves { boot, changes } => {
-                let routes = self.routes.entry(boot).or_default();
+            Action::Serves { boot: instance, changes } => {
+                let routes = self.routes.entry(instance).or_default();
                 for Op { endpoint, weight } in changes {
                     let old = if weight == 0 {
                         routes.remove(&endpoint)
@@ -439,12 +457,12 @@ impl Subject for Gossip {
             }
         }
         let none = BTreeMap::new();
-        for boot in self.reported.keys() {
-            let reported = self.routes.get(boot).unwrap_or(&none);
-            let held = machine.directory(*boot).into_iter().flat_map(Replica::iter);
+        for instance in self.reported.keys() {
+            let reported = self.routes.get(instance).unwrap_or(&none);
+            let held = machine.directory(*instance).into_iter().flat_map(Replica::iter);
             if !held.eq(reported.iter().map(|(endpoint, weight)| (endpoint, *weight))) {
                 return Err(format!(
-                    "the endpoints of {boot:?} differ from the reported {reported:?}"
+                    "the endpoints of {instance:?} differ from the reported {reported:?}"
                 ));
             }
         }
@@ -453,7 +471,7 @@ impl Subject for Gossip {
 }
 
 pub(super) const CLUSTER: &str = "pico";
-pub(super) const ME: Boot = Boot(5);
+pub(super) const ME: InstanceId = InstanceId(5);
 pub(super) const GENERATION: u64 = 10;
 /// An invalid generation number for a node. It is too large to come from any plausible clock, so
 /// nodes must reject it.

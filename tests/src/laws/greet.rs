@@ -3,13 +3,13 @@
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Port;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::ws;
 
 /// Builds the response with which `node` accepts the WebSocket handshake request in `head`. If the
 /// agent requests a shortcut (a direct tunnel to an entry node), only the node with instance ID 2
 /// confirms it.
-pub(super) fn upgrade_response(head: &[u8], node: Boot) -> Vec<u8> {
+pub(super) fn upgrade_response(head: &[u8], node: InstanceId) -> Vec<u8> {
     let text = String::from_utf8_lossy(head);
     let mut fields = Fields::new();
     for line in text.lines() {
@@ -18,7 +18,7 @@ pub(super) fn upgrade_response(head: &[u8], node: Boot) -> Vec<u8> {
         }
     }
     let shortcut = text.split_inclusive('\n').find(|line| line.starts_with("x-pico-shortcut:"));
-    let shortcut = shortcut.filter(|_| node == Boot(2)).unwrap_or_default();
+    let shortcut = shortcut.filter(|_| node == InstanceId(2)).unwrap_or_default();
     let asked = RequestHead::new(Method::GET, b"/", fields);
     let answer = ws::handshake::respond(&asked).expect("a valid handshake");
     let mut text = "HTTP/1.1 101 Switching Protocols\r\nConnection: upgrade\r\n".to_owned();

@@ -16,7 +16,7 @@ use pico_core::gossip::wire::{Envelope, Message as GossipMessage, open};
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
-use pico_core::id::{AskId, Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::id::{AskId, ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane as Machine, Message, NodeConfig};
@@ -40,7 +40,7 @@ pub struct Node {
     /// Pending DNS lookups.
     lookups: VecDeque<AskId>,
     /// The pings that the node has sent: sequence number, target and address.
-    pings: VecDeque<(u64, Boot, SocketAddr)>,
+    pings: VecDeque<(u64, InstanceId, SocketAddr)>,
     /// The tunnels that the simulated workers hold.
     tunnels: Vec<(EndpointId, Place)>,
     ids: ConnIds,
@@ -54,7 +54,7 @@ pub struct Node {
     /// The calls without an upstream that the node has not yet handed back to their workers.
     sought: BTreeSet<u64>,
     /// The peer list that the node last sent to its workers.
-    peers: BTreeSet<Boot>,
+    peers: BTreeSet<InstanceId>,
     /// The routing table that the node last sent to its workers.
     routes: Option<Arc<Routes>>,
     /// The revocations that the node has sent to the token verifier.
@@ -164,7 +164,7 @@ fn read(bytes: &[u8]) -> Vec<GossipMessage> {
     messages.map(|message| message.expect("every sent message parses")).collect()
 }
 
-fn packet(from: Boot, messages: &[u8]) -> BytesMut {
+fn packet(from: InstanceId, messages: &[u8]) -> BytesMut {
     let mut out = BytesMut::new();
     Envelope { cluster: CLUSTER, from }.put(&mut out);
     out.extend_from_slice(messages);
@@ -257,9 +257,9 @@ impl Subject for Node {
             Step::Ack(which, messages) => {
                 let len = self.pings.len();
                 let at = which.checked_rem(len).map(|back| len - 1 - back);
-                at.and_then(|at| self.pings.remove(at)).map(|(seq, boot, from)| {
-                    let boot = if boot == Boot(0) { Boot(2) } else { boot };
-                    let mut bytes = packet(boot, messages);
+                at.and_then(|at| self.pings.remove(at)).map(|(seq, instance, from)| {
+                    let instance = if instance == InstanceId(0) { InstanceId(2) } else { instance };
+                    let mut bytes = packet(instance, messages);
                     GossipMessage::Ack { seq }.put(&mut bytes);
                     Event::Input(Input::Datagram { from, bytes })
                 })
@@ -269,7 +269,7 @@ impl Subject for Node {
                 self.consult(*which).map(|(conn, to)| {
                     let mut known = machine.gossip().into_iter().flat_map(gossip::Machine::members);
                     let own = known.find(|member| member.addr == to).map(|member| member.boot);
-                    let from = other.or(own).unwrap_or(Boot(2));
+                    let from = other.or(own).unwrap_or(InstanceId(2));
                     Event::Bytes(conn, response(*reply, &packet(from, messages)))
                 })
             }
@@ -289,7 +289,7 @@ impl Subject for Node {
             Step::Asked(bytes) => Some(self.sync_request(bytes)),
             Step::Came(name) => Some(self.add_tunnel(name)),
             Step::Went(which) => self.remove_tunnel(*which),
-            Step::LinkLost(boot) => Some(Self::message(ToNode::LinkLost(*boot))),
+            Step::LinkLost(instance) => Some(Self::message(ToNode::LinkLost(*instance))),
             Step::Seek(name) => Some(self.seek(name)),
             Step::Drain => Some(Self::message(ToNode::Drain)),
             Step::Draining(calls) => Some(Self::message(ToNode::Draining(*calls))),
@@ -358,7 +358,7 @@ impl Subject for Node {
             return Err(format!("too many concurrent sync requests: {dials}"));
         }
         let live = gossip.members().filter(|member| member.state.is_live());
-        let live: BTreeSet<Boot> = live.map(|member| member.boot).collect();
+        let live: BTreeSet<InstanceId> = live.map(|member| member.boot).collect();
         if live != self.peers {
             return Err(format!(
                 "the live members are {live:?}, but workers have {:?}",
@@ -372,9 +372,10 @@ impl Subject for Node {
         {
             return Err("the workers' routes differ from the node's".into());
         }
-        let mut expected: BTreeMap<(EndpointId, Option<Boot>), u32> = BTreeMap::new();
-        for boot in live {
-            for (endpoint, weight) in gossip.directory(boot).into_iter().flat_map(Replica::iter) {
+        let mut expected: BTreeMap<(EndpointId, Option<InstanceId>), u32> = BTreeMap::new();
+        for instance in live {
+            for (endpoint, weight) in gossip.directory(instance).into_iter().flat_map(Replica::iter)
+            {
                 if let Some(revocation) = Revocation::read(endpoint) {
                     if revocation.of != Revoked::Tunnels
                         && !self.revoked.all().contains(&revocation)
@@ -383,21 +384,21 @@ impl Subject for Node {
                     }
                     continue;
                 }
-                expected.insert((endpoint.clone(), Some(boot)), u32::from(weight));
+                expected.insert((endpoint.clone(), Some(instance)), u32::from(weight));
             }
         }
         for (endpoint, count) in self.local() {
             expected.insert((endpoint, None), count);
         }
-        let mut held: BTreeMap<(EndpointId, Option<Boot>), u32> = BTreeMap::new();
+        let mut held: BTreeMap<(EndpointId, Option<InstanceId>), u32> = BTreeMap::new();
         let named = expected.keys().map(|(endpoint, _)| endpoint);
         for (endpoint, upstreams) in known(machine.routes(), named) {
             for Upstream { place, weight } in upstreams {
-                let boot = match place {
-                    Place::Node(boot) => Some(*boot),
+                let instance = match place {
+                    Place::Node(instance) => Some(*instance),
                     Place::Tunnel { .. } => None,
                 };
-                *held.entry((endpoint.clone(), boot)).or_default() += *weight;
+                *held.entry((endpoint.clone(), instance)).or_default() += *weight;
             }
         }
         if held != expected {

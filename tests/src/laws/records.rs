@@ -4,7 +4,7 @@
 use super::{Event, Seen, Subject};
 use crate::choices::Choices;
 use bytes::{Bytes, BytesMut};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::internal::records::{
     Action, Input, Kind, Machine, Options, PULLS_MAX, Page, Record, Request, Summary,
 };
@@ -34,7 +34,7 @@ pub enum Step {
     /// The wall clock is set.
     Wall(Wall),
     /// A peer advertises a summary, or goes away (`None`).
-    Peer(Boot, Option<Summary>),
+    Peer(InstanceId, Option<Summary>),
     /// The selected request gets a page with this `through` and `last`.
     Page(usize, u64, bool, Vec<Record>),
     /// The selected request gets arbitrary bytes, or fails (`None`).
@@ -63,7 +63,11 @@ fn kinds() -> [Kind; 3] {
 }
 
 impl Records {
-    fn respond(&mut self, which: usize, body: impl Fn(Boot) -> Option<Bytes>) -> Option<Input> {
+    fn respond(
+        &mut self,
+        which: usize,
+        body: impl Fn(InstanceId) -> Option<Bytes>,
+    ) -> Option<Input> {
         let request = self.pulls.remove(which.checked_rem(self.pulls.len())?);
         Some(Input::Pulled(request.to, body(request.to)))
     }
@@ -102,7 +106,7 @@ impl Subject for Records {
             2 => Step::Wall(draw_wall(choices)),
             3..=5 => {
                 let summary = Summary { sequence: small(choices), digest: small(choices) };
-                Step::Peer(Boot(2 + which as u64), (!choices.chance(1, 6)).then_some(summary))
+                Step::Peer(InstanceId(2 + which as u64), (!choices.chance(1, 6)).then_some(summary))
             }
             6..=8 => {
                 let records = (0..choices.below(8)).map(|_| draw_record(choices)).collect();
@@ -218,6 +222,6 @@ impl Subject for Records {
     }
 }
 
-const ME: Boot = Boot(1);
+const ME: InstanceId = InstanceId(1);
 /// A limit that a few records reach.
 const KIND_BYTES: usize = 1_500;

@@ -13,7 +13,7 @@ use pico_core::gossip::seal::{SEALED, Seal, Unopened};
 use pico_core::gossip::wire::{self, Envelope};
 use pico_core::gossip::{Action, Input, Key, Machine, Ring};
 use pico_core::host::DATAGRAM_MAX;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ pub struct Sealed {
     gossip: Gossip,
     /// The encryption state of each simulated sender, including senders with a different key or
     /// cluster name.
-    seals: BTreeMap<(Boot, Sender), Seal>,
+    seals: BTreeMap<(InstanceId, Sender), Seal>,
     recipients: Recipients,
     /// The datagrams delivered so far, kept for replays.
     sent: Vec<Bytes>,
@@ -38,7 +38,7 @@ pub struct Step {
 /// How a datagram is encrypted or corrupted before delivery.
 #[derive(Clone, Copy, Debug)]
 enum Sealing {
-    For(Boot),
+    For(InstanceId),
     By(Sender),
     /// Flips bits in one byte of the encrypted datagram.
     Altered(usize, u8),
@@ -60,30 +60,31 @@ pub(super) fn ring() -> Ring {
     [Key::new([1; 32]), Key::new([2; 32])].into_iter().collect()
 }
 
-fn seal(boot: Boot, sender: Sender) -> Seal {
+fn seal(instance: InstanceId, sender: Sender) -> Seal {
     let (keys, cluster) = match sender {
-        Sender::Member if boot.0.is_multiple_of(2) => ([2; 32], CLUSTER),
+        Sender::Member if instance.0.is_multiple_of(2) => ([2; 32], CLUSTER),
         Sender::Member => ([1; 32], CLUSTER),
         Sender::OtherKey => ([3; 32], CLUSTER),
         Sender::OtherCluster => ([1; 32], "another"),
     };
     let ring: Ring = [Key::new(keys)].into_iter().collect();
-    Seal::new(&ring, cluster, boot, &Seed::from_u64(boot.0)).expect("the ring has a key")
+    Seal::new(&ring, cluster, instance, &Seed::from_u64(instance.0)).expect("the ring has a key")
 }
 
 impl Sealed {
     fn wrap(&mut self, plain: &BytesMut, sealing: Sealing) -> Bytes {
-        let (boot, inside) = match wire::open(plain) {
+        let (instance, inside) = match wire::open(plain) {
             Ok((Envelope { cluster, from }, _)) => {
                 let mut inside = BytesMut::new();
                 inside.put_u64(from.0);
                 inside.extend_from_slice(&plain[plain.len().min(2 + cluster.len() + 8)..]);
                 (from, inside)
             }
-            Err(_) => (Boot(2), plain.clone()),
+            Err(_) => (InstanceId(2), plain.clone()),
         };
         let mut by = |sender, to| {
-            let seal = self.seals.entry((boot, sender)).or_insert_with(|| seal(boot, sender));
+            let seal =
+                self.seals.entry((instance, sender)).or_insert_with(|| seal(instance, sender));
             seal.seal(to, &inside)
         };
         let bytes = match sealing {
@@ -117,8 +118,8 @@ struct Recipients {
 
 impl Recipients {
     fn new() -> Self {
-        let seal = |boot| Seal::new(&ring(), CLUSTER, Boot(boot), &Seed::from_u64(9));
-        let seals = BOOTS.map(|boot| seal(boot).expect("the ring has keys")).into();
+        let seal = |instance| Seal::new(&ring(), CLUSTER, InstanceId(instance), &Seed::from_u64(9));
+        let seals = INSTANCES.map(|instance| seal(instance).expect("the ring has keys")).into();
         Self { seals, last: BTreeMap::new() }
     }
 
@@ -176,8 +177,8 @@ impl Subject for Sealed {
     fn draw(choices: &mut Choices) -> Step {
         let sealing = match choices.below(24) {
             0..=11 => Sealing::For(ME),
-            12..=14 => Sealing::For(Boot(0)),
-            15 => Sealing::For(Boot(3)),
+            12..=14 => Sealing::For(InstanceId(0)),
+            15 => Sealing::For(InstanceId(3)),
             16 => Sealing::By(Sender::OtherKey),
             17 => Sealing::By(Sender::OtherCluster),
             18 => Sealing::Altered(choices.below(256), choices.byte()),
@@ -257,4 +258,4 @@ impl Subject for Sealed {
 
 /// The instance IDs of all possible recipients of the node's encrypted datagrams. 0 stands for any
 /// node of the cluster.
-const BOOTS: [u64; 6] = [0, 2, 3, 4, 6, 7];
+const INSTANCES: [u64; 6] = [0, 2, 3, 4, 6, 7];

@@ -7,7 +7,7 @@ use crate::hash::Hash;
 use bytes::{Buf as _, BytesMut};
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::id::{Boot, StreamId};
+use pico_core::id::{InstanceId, StreamId};
 use pico_core::rpc::{self, Identity, Reset, Role, Word};
 use pico_core::tunnel::{Action, Input, Machine};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed};
@@ -61,7 +61,7 @@ pub enum Act {
     /// Starts draining the tunnel, so that the peer opens no more calls.
     Drain,
     /// Asks the peer to open (`true`) or close a shortcut (a direct tunnel) to the given node.
-    Shortcut(Boot, bool),
+    Shortcut(InstanceId, bool),
 }
 
 /// The state of the calls on one end of a tunnel, as tracked by its caller.

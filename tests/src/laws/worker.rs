@@ -15,7 +15,7 @@ use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName, 
 use pico_core::endpoints::{EndpointRules, PasswordCheck};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
-use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::Principal;
 use pico_core::internal::admin;
 use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
@@ -37,9 +37,9 @@ const ME: WorkerId = WorkerId(0);
 const OTHER: WorkerId = WorkerId(1);
 
 /// The instance ID of the simulated remote node.
-const NODE: Boot = Boot(2);
+const NODE: InstanceId = InstanceId(2);
 /// The instance ID of the simulated remote node after a restart.
-const STRANGER: Boot = Boot(3);
+const STRANGER: InstanceId = InstanceId(3);
 /// The address of the simulated remote node.
 const ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(10, 0, 0, 8)), 8004);
 
@@ -80,7 +80,7 @@ struct Conn {
     id: ConnId,
     port: Port,
     /// For an outgoing connection, the instance ID of the node that accepted it.
-    dialed: Option<Boot>,
+    dialed: Option<InstanceId>,
     /// Whether the connection is still open in the driver.
     open: bool,
     /// The bytes that the worker wrote before the WebSocket upgrade.
@@ -132,7 +132,7 @@ impl Worker {
     }
 
     /// Completes the oldest connection attempt: `node` accepts it, or it is refused.
-    fn dialed(&mut self, node: Option<Boot>) -> Option<Event<Self>> {
+    fn dialed(&mut self, node: Option<InstanceId>) -> Option<Event<Self>> {
         let conn = if self.dialing.is_empty() { None } else { Some(self.dialing.remove(0)) }?;
         let Some(node) = node else {
             return Some(Event::Input(Input::Unreachable { conn, fault: Fault::Refused }));
@@ -254,10 +254,10 @@ impl Subject for Worker {
         let rule = has_passwords(&limits).then(|| passwords::rule("a", passwords::ANN));
         let endpoints =
             Arc::new(EndpointRules::new(rule.into_iter().collect(), routing::Hosts::default()));
-        let (limits, boot) = (Arc::new(limits), Boot(1));
+        let (limits, instance) = (Arc::new(limits), InstanceId(1));
         let mut config = NodeConfig::minimal();
         config.limits = limits;
-        config.instance_id = boot;
+        config.instance_id = instance;
         config.token_ports = tokens;
         config.rules = endpoints.rules();
         config.agents_on_proxy_port = true;
@@ -469,7 +469,7 @@ impl Subject for Worker {
 }
 
 impl Conn {
-    const fn new(id: ConnId, port: Port, dialed: Option<Boot>) -> Self {
+    const fn new(id: ConnId, port: Port, dialed: Option<InstanceId>) -> Self {
         let head = Vec::new();
         Self { id, port, dialed, open: true, head, agent: None, reply: Vec::new() }
     }

@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 use pico_core::Seed;
 use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
-use pico_core::id::{Boot, WorkerId};
+use pico_core::id::{InstanceId, WorkerId};
 use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
 use pico_core::server::Membership;
 
@@ -85,7 +85,7 @@ impl Run {
         let mut config = NodeConfig::minimal();
         config.node_id = self.node_name(name);
         config.instance_id = self.instance_id(member);
-        if config.instance_id != Boot(0) {
+        if config.instance_id != InstanceId(0) {
             let gossip = self.gossip_settings(member, name, foreign);
             config.membership = Some(Membership { gossip, join: self.join(), abort: false });
         }
@@ -140,14 +140,14 @@ impl Run {
 
     /// Returns the instance ID for a node that starts now, or zero for a standalone node. A single
     /// node that keeps records is a cluster of one, as in production.
-    fn instance_id(&self, member: Member) -> Boot {
+    fn instance_id(&self, member: Member) -> InstanceId {
         let shape = &self.case.shape;
         if shape.nodes == 1 && !(shape.gossip_only || shape.history || shape.disk) {
-            return Boot(0);
+            return InstanceId(0);
         }
         let starts = self.instances.start_count(member) as u64;
         let seed = Seed::from_u64(self.case.seed).fork_at(&member.name(), starts);
-        Boot(seed.fork("boot").roll().long().max(1))
+        InstanceId(seed.fork("boot").roll().long().max(1))
     }
 
     /// Returns the keys that encrypt traffic between nodes, or none if the case disables them. A

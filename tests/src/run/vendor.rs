@@ -41,7 +41,9 @@ impl Run {
     pub(super) fn race(&mut self) -> bool {
         let (nodes, queries) = (gossipers::running(self), self.vendor_queries());
         let all: Vec<_> = nodes.iter().filter_map(|it| self.gossip(it)).collect();
-        let knows = |one: &Machine, boot| one.members().chain([one.me()]).any(|it| it.boot == boot);
+        let knows = |one: &Machine, instance_id| {
+            one.members().chain([one.me()]).any(|it| it.boot == instance_id)
+        };
         let Some(vendor) = self.vendor().filter(|_| {
             queries.iter().any(|it| matches!(it.answer, Answer::Said(200 | 201, _)))
                 && all.len() > 1

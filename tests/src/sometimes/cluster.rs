@@ -9,7 +9,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::event::Event;
 use pico_core::gossip::State;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::note::{Gone, Note};
 use pico_core::server::status::ShortcutKind;
 use std::collections::{BTreeMap, BTreeSet};
@@ -53,13 +53,13 @@ fn add(reached: &mut Reached, point: Point, yes: bool) {
 /// Returns whether a node marked another node as dead and later as alive, although that node had
 /// not restarted.
 fn saw_revival(peer: &Peer) -> bool {
-    let mut dead: BTreeSet<Boot> = BTreeSet::new();
+    let mut dead: BTreeSet<InstanceId> = BTreeSet::new();
     peer.told.iter().any(|(_, told)| match told {
-        Told::Member(boot, State::Dead) => {
-            dead.insert(*boot);
+        Told::Member(instance, State::Dead) => {
+            dead.insert(*instance);
             false
         }
-        Told::Member(boot, State::Alive) => dead.contains(boot),
+        Told::Member(instance, State::Alive) => dead.contains(instance),
         Told::Member(_, State::Leaving | State::Suspect | State::Left)
         | Told::Ready(_)
         | Told::Namesake

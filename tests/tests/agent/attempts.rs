@@ -121,8 +121,8 @@ impl World {
             Outcome::Refused => self.rig.refuse(conn),
             Outcome::Broken => self.rig.lose(conn),
             Outcome::Unavailable => self.rig.receive(conn, b"HTTP/1.1 503 Later\r\n\r\n"),
-            Outcome::Served(boot) => {
-                self.nodes.push((boot, Node::accept(&mut self.rig, conn, boot)));
+            Outcome::Served(instance) => {
+                self.nodes.push((instance, Node::accept(&mut self.rig, conn, instance)));
             }
         }
         self.attempts.remove(&conn);

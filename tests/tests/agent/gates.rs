@@ -402,11 +402,11 @@ fn reload_that_adds_a_gate_applies_to_the_old_tunnel() {
 
 #[test]
 fn allow_list_opens_no_tunnel_to_a_node_without_login() {
-    for (boot, attempts) in [(0, 1), (7, 6)] {
+    for (instance, attempts) in [(0, 1), (7, 6)] {
         let mut rig = Rig::new(allowing(&["user:1"]));
         for _ in 0..attempts {
             rig.redial();
-            let mut node = rig.reach(boot);
+            let mut node = rig.reach(instance);
             node.pump(&mut rig);
             assert!(rig.closed.contains(&node.conn));
         }

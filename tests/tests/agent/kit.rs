@@ -222,12 +222,12 @@ impl Rig {
         node
     }
 
-    /// Connects the next dial to the server to a node with instance ID `boot`. An ID of 0 stands
+    /// Connects the next dial to the server to a node with the ID `instance`. An ID of 0 stands
     /// for a standalone node, which sends no ID.
-    pub fn reach(&mut self, boot: u64) -> Node {
+    pub fn reach(&mut self, instance: u64) -> Node {
         let conn = self.dialed(SERVER);
         self.connect(conn);
-        Node::accept(self, conn, boot)
+        Node::accept(self, conn, instance)
     }
 
     /// Completes the next dial to the server, and answers the handshake with `response`.
@@ -259,12 +259,12 @@ struct Fin {
 }
 
 impl Node {
-    pub fn accept(rig: &mut Rig, conn: ConnId, boot: u64) -> Self {
-        Self::accept_with(rig, conn, boot, &[])
+    pub fn accept(rig: &mut Rig, conn: ConnId, instance: u64) -> Self {
+        Self::accept_with(rig, conn, instance, &[])
     }
 
     /// Like `accept`, but adds headers to the response.
-    pub fn accept_with(rig: &mut Rig, conn: ConnId, boot: u64, more: &[(&str, &str)]) -> Self {
+    pub fn accept_with(rig: &mut Rig, conn: ConnId, instance: u64, more: &[(&str, &str)]) -> Self {
         let limits = Arc::new(Limits::default());
         let mut http = http1::server::Machine::new(rig.now, Arc::clone(&limits));
         let asked = rig.out.remove(&conn).expect("a handshake");
@@ -278,16 +278,16 @@ impl Node {
         let asked = head.expect("a request");
         let mut head = ws::handshake::respond(&asked).expect("a handshake");
         if let Some(shortcut) = asked.fields.get("x-pico-shortcut")
-            && (shortcut.starts_with(format!("{boot:016x}").as_bytes())
-                || shortcut.ends_with(format!("{boot:016x} splice").as_bytes()))
+            && (shortcut.starts_with(format!("{instance:016x}").as_bytes())
+                || shortcut.ends_with(format!("{instance:016x} splice").as_bytes()))
         {
             head.fields.push(b"x-pico-shortcut", shortcut);
         }
         for (name, value) in more {
             head.fields.push(name.as_bytes(), value.as_bytes());
         }
-        if boot != 0 {
-            head.fields.push(b"x-pico-node", format!("{boot:016x}").as_bytes());
+        if instance != 0 {
+            head.fields.push(b"x-pico-node", format!("{instance:016x}").as_bytes());
         }
         http.handle(rig.now, http1::server::Input::Respond { head, end: false });
         while http.poll().is_some() {}

@@ -185,14 +185,14 @@ fn next_address_is_dialed_after_one_second_without_a_response() {
 
 #[test]
 fn racing_two_addresses_of_one_node_keeps_one_tunnel() {
-    for boot in [1, 0] {
+    for instance in [1, 0] {
         let mut rig = dialling_one_of_two(2);
         rig.wait(Duration::from_secs(1));
-        let mut first = rig.reach(boot);
+        let mut first = rig.reach(instance);
         first.pump(&mut rig);
         assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
         for _ in 0..2 {
-            let mut same = rig.reach(boot);
+            let mut same = rig.reach(instance);
             same.pump(&mut rig);
             assert!(rig.closed.contains(&same.conn));
         }

@@ -5,13 +5,13 @@ use crate::agent::kit::{Node, Rig, SERVER, SERVICE, answered, settings, with_tun
 use pico_core::agent::{ListenerId, Message, Options};
 use pico_core::event::Event;
 use pico_core::host::Host as _;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::rpc::{Input, Reset, Word};
 use pico_core::server::status::ShortcutKind;
 use pico_core::{Reason, host};
 use std::time::Duration;
 
-const FIRST: Boot = Boot(1);
+const FIRST: InstanceId = InstanceId(1);
 
 /// Creates an agent whose node has just offered it a shortcut to the node `FIRST`.
 fn offered(settings: Options) -> (Rig, Node) {
@@ -67,7 +67,7 @@ fn a_shortcut_does_not_wait_for_a_refresh_of_the_servers_name() {
 fn refused_or_lost_shortcut_does_not_affect_the_regular_tunnel() {
     let (mut rig, mut holder, first) = opened();
     rig.lose(first.conn);
-    holder.rpc(&mut rig, Input::Shortcut(Boot(3), true));
+    holder.rpc(&mut rig, Input::Shortcut(InstanceId(3), true));
     rig.answer("HTTP/1.1 401 No\r\nContent-Length: 26\r\n\r\n{\"code\":\"unauthenticated\"}");
     rig.pass([&mut holder], 90);
     assert!(rig.dials.is_empty() && rig.notes.is_empty() && !holder.closed, "{:?}", rig.notes);
@@ -144,7 +144,7 @@ fn shutdown_waits_for_a_shortcut_only_until_the_grace_period_ends() {
     first.call(&mut rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
     rig.connect(local);
-    holder.rpc(&mut rig, Input::Shortcut(Boot(3), true));
+    holder.rpc(&mut rig, Input::Shortcut(InstanceId(3), true));
     rig.drain();
     assert!(rig.dials.is_empty());
     rig.pass([&mut holder, &mut first], settings(&["a"]).grace.as_secs());
@@ -155,13 +155,13 @@ fn shutdown_waits_for_a_shortcut_only_until_the_grace_period_ends() {
 #[test]
 fn shortcuts_open_one_at_a_time_with_one_per_node_and_32_at_most() {
     let (mut rig, mut holder, mut first) = opened();
-    first.rpc(&mut rig, Input::Shortcut(Boot(99), true));
-    for boot in [1, 3].into_iter().chain(3..50) {
-        holder.rpc(&mut rig, Input::Shortcut(Boot(boot), true));
+    first.rpc(&mut rig, Input::Shortcut(InstanceId(99), true));
+    for instance in [1, 3].into_iter().chain(3..50) {
+        holder.rpc(&mut rig, Input::Shortcut(InstanceId(instance), true));
     }
-    for boot in 3..34 {
+    for instance in 3..34 {
         assert_eq!(rig.dials.len(), 1);
-        rig.reach(boot).pump(&mut rig);
+        rig.reach(instance).pump(&mut rig);
     }
     assert!(rig.dials.is_empty() && rig.closed.is_empty());
 }

@@ -168,9 +168,9 @@ fn membership_works_over_tcp_sync_when_udp_is_blocked() {
     cluster.order(3, Order::Leave);
     let left = |cluster: &Cluster| cluster.up().len() == 4 && cluster.agrees();
     assert!(cluster.until(MINUTE, left).is_some(), "{:?}", cluster.differs());
-    let boot = cluster.boot(3);
+    let instance = cluster.instance_id(3);
     let told = &cluster.peer(0).told;
-    assert!(told.iter().any(|(_, told)| *told == Told::Member(boot, State::Left)), "{told:?}");
+    assert!(told.iter().any(|(_, told)| *told == Told::Member(instance, State::Left)), "{told:?}");
 }
 
 #[test]

@@ -13,7 +13,7 @@ use pico_core::gossip::seal::{OVERHEAD, Opened, Seal, Unopened};
 use pico_core::gossip::wire::{self, Envelope, Message, Standing};
 use pico_core::gossip::{Action, Input, Key, Machine, Member, NodeId, Pace, Ring, Settings, State};
 use pico_core::host::DATAGRAM_MAX;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::case::{Case, Link, Shape, Span};
 use pico_sim::gossip::Cluster;
@@ -32,7 +32,7 @@ fn holds(case: &str) {
     let name = lines("case: ").next().unwrap();
     let ring: Ring = lines("key ").map(|key| Key::parse(key).unwrap()).collect();
     let cluster = lines("cluster ").next().unwrap();
-    let me = Boot(u64::from_str_radix(lines("me ").next().unwrap(), 16).unwrap());
+    let me = InstanceId(u64::from_str_radix(lines("me ").next().unwrap(), 16).unwrap());
     let datagram: Vec<u8> = lines("<-").flat_map(pairs).collect();
     let mut said = lines("=> ");
     let outcome = said.next().unwrap();
@@ -61,37 +61,37 @@ fn ring(keys: &[u8]) -> Ring {
     keys.iter().map(|byte| Key::new([*byte; 32])).collect()
 }
 
-fn addr(boot: u64) -> SocketAddr {
-    SocketAddr::from(([10, 0, 0, 1], u16::try_from(boot % 60_000 + 1).unwrap()))
+fn addr(instance: u64) -> SocketAddr {
+    SocketAddr::from(([10, 0, 0, 1], u16::try_from(instance % 60_000 + 1).unwrap()))
 }
 
-fn member(boot: u64) -> Member {
+fn member(instance: u64) -> Member {
     Member {
-        boot: Boot(boot),
+        boot: InstanceId(instance),
         generation: 10,
         incarnation: 0,
         state: State::Alive,
-        addr: addr(boot),
+        addr: addr(instance),
         versions: (1, 1),
-        id: NodeId::parse(format!("node-{boot}").as_bytes()).unwrap(),
+        id: NodeId::parse(format!("node-{instance}").as_bytes()).unwrap(),
         notes: Vec::new(),
     }
 }
 
-fn machine(boot: u64, keys: &[u8]) -> Machine {
-    let Member { boot, generation, addr, id, .. } = member(boot);
+fn machine(instance: u64, keys: &[u8]) -> Machine {
+    let Member { boot: instance, generation, addr, id, .. } = member(instance);
     let (cluster, keys, notes, pace) = ("pico".into(), ring(keys), Vec::new(), Pace::default());
-    let settings = Settings { cluster, keys, boot, generation, id, addr, notes, pace };
-    Machine::new(NOW, settings, &Seed::from_u64(boot.0))
+    let settings = Settings { cluster, keys, boot: instance, generation, id, addr, notes, pace };
+    Machine::new(NOW, settings, &Seed::from_u64(instance.0))
 }
 
-fn sealer(boot: u64, cluster: &str, key: u8) -> Seal {
-    Seal::new(&ring(&[key]), cluster, Boot(boot), &Seed::from_u64(boot)).unwrap()
+fn sealer(instance: u64, cluster: &str, key: u8) -> Seal {
+    Seal::new(&ring(&[key]), cluster, InstanceId(instance), &Seed::from_u64(instance)).unwrap()
 }
 
 fn inside(from: u64, messages: &[Message]) -> BytesMut {
     let mut bytes = BytesMut::new();
-    wire::put_inside(Boot(from), &mut bytes);
+    wire::put_inside(InstanceId(from), &mut bytes);
     for message in messages {
         message.put(&mut bytes);
     }
@@ -114,24 +114,24 @@ const NOW: Instant = Instant::from_nanos(1_000_000_000);
 
 #[test]
 fn forged_altered_or_foreign_datagrams_change_no_state() {
-    let said = [Message::Member(member(2)), Message::Ping { seq: 1, target: Boot(0) }];
+    let said = [Message::Member(member(2)), Message::Ping { seq: 1, target: InstanceId(0) }];
     let bytes = inside(2, &said);
     let plain = {
         let mut plain = BytesMut::new();
-        Envelope { cluster: "pico", from: Boot(2) }.put(&mut plain);
+        Envelope { cluster: "pico", from: InstanceId(2) }.put(&mut plain);
         plain.extend_from_slice(&bytes[8..]);
         plain.freeze()
     };
-    let sound = sealer(2, "pico", 1).seal(Boot(1), &bytes);
-    let mut swapped = sealer(2, "pico", 1).seal(Boot(0), &bytes).to_vec();
+    let sound = sealer(2, "pico", 1).seal(InstanceId(1), &bytes);
+    let mut swapped = sealer(2, "pico", 1).seal(InstanceId(0), &bytes).to_vec();
     swapped[1] = 1;
     let mut altered = sound.to_vec();
     *altered.last_mut().unwrap() ^= 0x80;
     let hostile = [
         ("in the clear", plain),
-        ("under another key", sealer(2, "pico", 2).seal(Boot(1), &bytes)),
-        ("of another cluster", sealer(2, "picos", 1).seal(Boot(1), &bytes)),
-        ("for another boot", sealer(2, "pico", 1).seal(Boot(3), &bytes)),
+        ("under another key", sealer(2, "pico", 2).seal(InstanceId(1), &bytes)),
+        ("of another cluster", sealer(2, "picos", 1).seal(InstanceId(1), &bytes)),
+        ("for another boot", sealer(2, "pico", 1).seal(InstanceId(3), &bytes)),
         ("for whoever is there, said to be for this boot", swapped.into()),
         ("altered", altered.into()),
         ("cut off", sound.slice(..sound.len() - 1)),
@@ -148,7 +148,7 @@ fn forged_altered_or_foreign_datagrams_change_no_state() {
         assert_eq!((node.counts().unopened, node.counts().received), (count, 0), "{what}");
     }
     assert!(!hear(&mut node, 2, &sound).is_empty());
-    assert!(node.members().any(|member| member.boot == Boot(2)));
+    assert!(node.members().any(|member| member.boot == InstanceId(2)));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn decryption_failures_are_reported_once_a_minute() {
 #[test]
 fn datagram_for_an_earlier_instance_is_counted_but_not_reported() {
     let mut node = machine(1, &[1]);
-    let late = sealer(2, "pico", 1).seal(Boot(9), &inside(2, &[]));
+    let late = sealer(2, "pico", 1).seal(InstanceId(9), &inside(2, &[]));
     assert_eq!(hear(&mut node, 2, &late), []);
     assert_eq!(node.counts().unopened, 1);
 }
@@ -177,10 +177,11 @@ fn datagram_for_an_earlier_instance_is_counted_but_not_reported() {
 #[test]
 fn replayed_datagrams_change_no_state() {
     let (mut node, mut other) = (machine(1, &[1]), sealer(2, "pico", 1));
-    let alive = other.seal(Boot(1), &inside(2, &[Message::Member(member(2))]));
+    let alive = other.seal(InstanceId(1), &inside(2, &[Message::Member(member(2))]));
     let risen = Member { incarnation: 3, ..member(2) };
-    let risen = other.seal(Boot(1), &inside(2, &[Message::Member(risen)]));
-    let ping = other.seal(Boot(1), &inside(2, &[Message::Ping { seq: 1, target: Boot(1) }]));
+    let risen = other.seal(InstanceId(1), &inside(2, &[Message::Member(risen)]));
+    let ping =
+        other.seal(InstanceId(1), &inside(2, &[Message::Ping { seq: 1, target: InstanceId(1) }]));
     for datagram in [&alive, &risen, &ping] {
         hear(&mut node, 2, datagram);
     }
@@ -198,16 +199,16 @@ fn datagrams_replayed_to_a_restarted_node_change_no_state() {
     let said = [
         Message::Member(member(2)),
         Message::Standing(Standing {
-            boot: Boot(2),
+            boot: InstanceId(2),
             incarnation: 0,
             state: State::Dead,
-            by: Boot(2),
+            by: InstanceId(2),
         }),
-        Message::Who(Boot(2)),
-        Message::Ping { seq: 1, target: Boot(0) },
+        Message::Who(InstanceId(2)),
+        Message::Ping { seq: 1, target: InstanceId(0) },
     ];
-    let ours = other.seal(Boot(1), &inside(2, &said));
-    let anyone = other.seal(Boot(0), &inside(2, &said));
+    let ours = other.seal(InstanceId(1), &inside(2, &said));
+    let anyone = other.seal(InstanceId(0), &inside(2, &said));
     // A restarted node with a new instance ID, which has no record of earlier packets.
     let mut next = machine(7, &[1]);
     let before = held(&next);
@@ -223,8 +224,8 @@ fn datagrams_replayed_to_a_restarted_node_change_no_state() {
     let (from, messages) = wire::inside(&opened.bytes).unwrap();
     let messages: Vec<Message> = messages.map(Result::unwrap).collect();
     let me = Message::Member(next.me().clone());
-    assert_eq!(from, Boot(7));
-    assert_eq!(messages, [me, Message::Ack { seq: 1 }, Message::Who(Boot(2))]);
+    assert_eq!(from, InstanceId(7));
+    assert_eq!(messages, [me, Message::Ack { seq: 1 }, Message::Who(InstanceId(2))]);
     assert_eq!(next.members().count(), 0);
     assert_eq!(hear(&mut next, 2, &anyone), []);
 }
@@ -238,10 +239,10 @@ fn encrypted_datagrams_stay_within_the_size_limit() {
     }
     node.tick(NOW + Duration::from_secs(1));
     while node.poll().is_some() {}
-    let known = other.seal(Boot(1), &inside(2, &[Message::Member(member(2))]));
+    let known = other.seal(InstanceId(1), &inside(2, &[Message::Member(member(2))]));
     hear(&mut node, 2, &known);
-    let want = Message::Want { boot: Boot(1), after: 0 };
-    let actions = hear(&mut node, 2, &other.seal(Boot(1), &inside(2, &[want])));
+    let want = Message::Want { boot: InstanceId(1), after: 0 };
+    let actions = hear(&mut node, 2, &other.seal(InstanceId(1), &inside(2, &[want])));
     let lengths: Vec<usize> = actions
         .iter()
         .filter_map(|action| match action {

@@ -13,7 +13,7 @@ use core::time::Duration;
 use pico_core::Machine as _;
 use pico_core::gossip::wire::{Head, Message, Scope, Standing};
 use pico_core::gossip::{Action, GENERATION_MAX, Held, Input, Member, NodeId, Pace, State};
-use pico_core::id::{AskId, Boot};
+use pico_core::id::{AskId, InstanceId};
 use std::slice;
 
 #[test]
@@ -25,7 +25,7 @@ fn unknown_sender_gets_at_most_one_datagram_and_no_log_data() {
     }
     node.pass(Duration::from_secs(1));
     let want = Message::Want { boot: ME, after: 0 };
-    let (friend, ping) = (named(2), Message::Ping { seq: 1, target: Boot(0) });
+    let (friend, ping) = (named(2), Message::Ping { seq: 1, target: InstanceId(0) });
     let asked = [vec![ping; 50], vec![want.clone(); 20]].concat();
     let actions = node.hear(&friend, &asked);
     assert_eq!(datagrams(&actions), 1);
@@ -40,11 +40,11 @@ fn unknown_sender_gets_at_most_one_datagram_and_no_log_data() {
 #[test]
 fn expensive_requests_are_answered_at_most_twice_per_packet() {
     let mut node = Node::new();
-    for boot in 1..50 {
-        node.hear(&named(boot), &[Message::Member(named(boot))]);
+    for instance in 1..50 {
+        node.hear(&named(instance), &[Message::Member(named(instance))]);
     }
     let all = Message::Heads { scope: Scope::All, heads: Vec::new() };
-    let bytes = packet(Boot(2), &vec![all; 1_000]).freeze();
+    let bytes = packet(InstanceId(2), &vec![all; 1_000]).freeze();
     node.gossip.handle(node.now, Input::Asked { ask: AskId(1), bytes });
     let answers = node.actions();
     let Some(Action::Answer { bytes, .. }) = answers.last() else { panic!("{answers:?}") };
@@ -58,7 +58,7 @@ fn concurrent_indirect_probes_for_other_nodes_are_bounded() {
     let mut node = Node::new();
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
-    let relay = |seq: u64| Message::Relay { seq, target: Boot(9), addr: addr(99) };
+    let relay = |seq: u64| Message::Relay { seq, target: InstanceId(9), addr: addr(99) };
     let asked: Vec<Message> = (0..60).map(relay).collect();
     let mut pings = 0;
     for _ in 0..3 {
@@ -78,7 +78,7 @@ fn maximum_incarnation_and_generation_still_produce_valid_packets() {
     let myself = Member { incarnation: TOP, ..named(ME.0) };
     let suspect = Standing { boot: ME, incarnation: TOP, state: State::Suspect, by: friend.boot };
     let highest = GENERATION_MAX;
-    let namesake = Member { generation: highest, boot: Boot(101), ..named(ME.0) };
+    let namesake = Member { generation: highest, boot: InstanceId(101), ..named(ME.0) };
     node.hear(
         &friend,
         &[Message::Standing(suspect), standing(&myself, State::Dead), Message::Member(namesake)],
@@ -103,22 +103,22 @@ fn maximum_incarnation_and_generation_still_produce_valid_packets() {
 fn log_at_the_maximum_sequence_number_does_not_overflow() {
     let mut node = Node::new();
     let friend = named(2);
-    let head = Head { boot: Boot(2), incarnation: 0, head: TOP };
+    let head = Head { boot: InstanceId(2), incarnation: 0, head: TOP };
     let heads = Message::Heads { scope: Scope::Some, heads: vec![head] };
     node.hear(&friend, &[Message::Member(friend.clone()), heads]);
-    let behind = Message::Behind { boot: Boot(2), head: TOP };
+    let behind = Message::Behind { boot: InstanceId(2), head: TOP };
     let actions = node.hear(&friend, &[behind]);
     let Some(Action::Consult { ask, .. }) = actions.last() else { panic!("{actions:?}") };
-    let page = Message::Page { boot: Boot(2), head: TOP, last: true, entries: Vec::new() };
-    let answer = Some(packet(Boot(2), &[page]).freeze());
+    let page = Message::Page { boot: InstanceId(2), head: TOP, last: true, entries: Vec::new() };
+    let answer = Some(packet(InstanceId(2), &[page]).freeze());
     node.gossip.handle(node.now, Input::Answered { ask: *ask, answer });
-    assert_eq!(node.gossip.directory(Boot(2)).unwrap().head(), TOP);
+    assert_eq!(node.gossip.directory(InstanceId(2)).unwrap().head(), TOP);
     let op = pico_core::gossip::directory::Op { endpoint: "a".parse().unwrap(), weight: 1 };
     for first in [TOP, TOP - 1] {
         let ops = vec![op.clone(); 3];
-        node.hear(&friend, &[Message::Ops { boot: Boot(2), first, ops }]);
+        node.hear(&friend, &[Message::Ops { boot: InstanceId(2), first, ops }]);
     }
-    assert_eq!(node.gossip.directory(Boot(2)).unwrap().head(), TOP);
+    assert_eq!(node.gossip.directory(InstanceId(2)).unwrap().head(), TOP);
     sent(&node.pass(Duration::from_secs(5)), friend.addr);
 }
 
@@ -134,7 +134,7 @@ fn node_sends_nothing_after_its_leave_is_acknowledged() {
         _ => None,
     });
     let mut messages = vec![Message::Ack { seq: seq.unwrap() }];
-    messages.extend((3..10).map(|boot| Message::Member(named(boot))));
+    messages.extend((3..10).map(|instance| Message::Member(named(instance))));
     messages.push(Message::Ping { seq: 1, target: ME });
     let actions = node.hear(&friend, &messages);
     assert_eq!(actions, [Action::Left]);
@@ -152,7 +152,7 @@ fn member_churn_does_not_grow_the_probe_list() {
     }
     assert!(node.gossip.held().order < 10);
     for generation in 0..40_000 {
-        let run = Member { boot: Boot(1_000 + generation), generation, ..member(4, "runs") };
+        let run = Member { boot: InstanceId(1_000 + generation), generation, ..member(4, "runs") };
         node.hear(&friend, &[Message::Member(run)]);
     }
     assert_eq!(node.gossip.held().beyond(&Held::MOST), None);
@@ -165,7 +165,7 @@ fn undeliverable_updates_and_tombstones_are_bounded() {
         let strangers = (0..12).map(|at| named(1_000 + part * 12 + at));
         let said = |who: Member| [Message::Member(who.clone()), standing(&who, State::Left)];
         let messages: Vec<Message> = strangers.flat_map(said).collect();
-        node.hear_at(Boot(9), addr(9), &messages);
+        node.hear_at(InstanceId(9), addr(9), &messages);
     }
     let held = node.gossip.held();
     assert_eq!(held.beyond(&Held::MOST), None);
@@ -194,9 +194,9 @@ fn forgotten_dead_member_is_told_of_its_death_and_can_refute_it() {
     node.pass(Duration::from_secs(2));
     assert_eq!(node.state(2), None);
     // After a day-long partition, the member reappears with its old incarnation.
-    let hello = [Message::Member(friend.clone()), Message::Ping { seq: 1, target: Boot(0) }];
+    let hello = [Message::Member(friend.clone()), Message::Ping { seq: 1, target: InstanceId(0) }];
     let said = sent(&node.hear(&friend, &hello), friend.addr);
-    let accused = Standing { boot: Boot(2), incarnation: 0, state: State::Dead, by: ME };
+    let accused = Standing { boot: InstanceId(2), incarnation: 0, state: State::Dead, by: ME };
     assert!(said.contains(&Message::Standing(accused)), "{said:?}");
     assert_eq!(node.state(2), None);
     let risen = Member { incarnation: 1, ..friend.clone() };
@@ -214,7 +214,7 @@ fn stale_alive_report_of_a_dead_member_triggers_a_direct_probe() {
     assert_eq!(node.state(3), None);
     let said = sent(&node.pass(Duration::from_secs(1)), three.addr);
     assert!(said.iter().any(|said| matches!(said, Message::Ping { .. })), "{said:?}");
-    let accused = |said: &Message| matches!(said, Message::Standing(s) if s.boot == Boot(3));
+    let accused = |said: &Message| matches!(said, Message::Standing(s) if s.boot == InstanceId(3));
     assert!(said.iter().any(accused), "{said:?}");
 }
 
@@ -225,13 +225,13 @@ fn node_restarted_with_an_earlier_clock_raises_its_generation() {
     let mut node = Node::new();
     let old = named(2);
     node.hear(&old, &[Message::Member(old.clone()), dead(&old)]);
-    let new = Member { boot: Boot(50), generation: 3, ..old.clone() };
+    let new = Member { boot: InstanceId(50), generation: 3, ..old.clone() };
     let said = sent(&node.hear(&new, &[Message::Member(new.clone())]), new.addr);
     let held = Member { state: State::Dead, ..old };
     assert!(said.contains(&Message::Member(held)), "{said:?}");
     // From the restarted node's point of view: it raises its generation above the earlier one.
     let mut node = Node::new();
-    let earlier = Member { boot: Boot(7), generation: 90, state: State::Dead, ..named(ME.0) };
+    let earlier = Member { boot: InstanceId(7), generation: 90, state: State::Dead, ..named(ME.0) };
     node.hear(&named(2), &[Message::Member(earlier)]);
     node.pass(Duration::from_secs(5));
     assert_eq!(node.gossip.me().generation, 91);
@@ -279,15 +279,15 @@ fn node_reclaims_its_id_from_a_forged_maximum_generation() {
     // generation that is accepted.
     for round in 0..3 {
         let ahead = u64::try_from(node.now.since(Node::new().now).as_millis()).unwrap();
-        let (boot, generation) = (Boot(u64::MAX - round), GENERATION_MAX + ahead);
-        let forged = Member { boot, generation, addr: addr(9), ..named(ME.0) };
+        let (instance, generation) = (InstanceId(u64::MAX - round), GENERATION_MAX + ahead);
+        let forged = Member { boot: instance, generation, addr: addr(9), ..named(ME.0) };
         node.hear(&friend, &[Message::Member(forged.clone())]);
         // A second node receives the same forged generation for the node ID `victim`.
         let mut forged = forged;
         forged.id = NodeId::parse(b"victim").unwrap();
         other.hear(&friend, &[Message::Member(forged.clone())]);
-        let known = |node: &Node, boot: Boot| {
-            node.gossip.members().any(|member| member.boot == boot && member.state.is_live())
+        let known = |node: &Node, instance: InstanceId| {
+            node.gossip.members().any(|member| member.boot == instance && member.state.is_live())
         };
         assert!(known(&other, forged.boot));
         for node in [&mut node, &mut other] {
@@ -295,7 +295,7 @@ fn node_reclaims_its_id_from_a_forged_maximum_generation() {
         }
         let me = node.gossip.me().clone();
         assert_eq!(me.generation, generation + 1);
-        let victim = Member { boot: Boot(77), id: forged.id.clone(), ..me };
+        let victim = Member { boot: InstanceId(77), id: forged.id.clone(), ..me };
         other.hear(&victim, &[Message::Member(victim.clone())]);
         assert!(known(&other, victim.boot) && !known(&other, forged.boot));
     }
@@ -343,18 +343,23 @@ fn largest_member_record_is_still_gossiped() {
 #[test]
 fn digest_with_maximum_sequence_numbers_fits_into_datagrams() {
     let mut node = Node::new();
-    for boot in 1..46 {
-        let risen = Member { incarnation: TOP, ..named(boot) };
-        node.hear(&named(boot), &[Message::Member(risen)]);
-        let behind = Message::Behind { boot: Boot(boot), head: TOP };
-        let actions = node.hear(&named(boot), &[behind]);
+    for instance in 1..46 {
+        let risen = Member { incarnation: TOP, ..named(instance) };
+        node.hear(&named(instance), &[Message::Member(risen)]);
+        let behind = Message::Behind { boot: InstanceId(instance), head: TOP };
+        let actions = node.hear(&named(instance), &[behind]);
         let asks = actions.iter().filter_map(|action| match action {
             Action::Consult { ask, .. } => Some(*ask),
             _ => None,
         });
         for ask in asks.collect::<Vec<AskId>>() {
-            let page = Message::Page { boot: Boot(boot), head: TOP, last: true, entries: vec![] };
-            let answer: Option<Bytes> = Some(packet(Boot(boot), &[page]).freeze());
+            let page = Message::Page {
+                boot: InstanceId(instance),
+                head: TOP,
+                last: true,
+                entries: vec![],
+            };
+            let answer: Option<Bytes> = Some(packet(InstanceId(instance), &[page]).freeze());
             node.gossip.handle(node.now, Input::Answered { ask, answer });
         }
         node.actions();

@@ -11,13 +11,13 @@ use pico_core::Machine as _;
 use pico_core::gossip::directory::{Op, Replica};
 use pico_core::gossip::wire::{self, Head, Message, Scope};
 use pico_core::gossip::{Action, Input, Member, Pace, State};
-use pico_core::id::{AskId, Boot};
+use pico_core::id::{AskId, InstanceId};
 use std::collections::BTreeSet;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns the ID and the target of each sync request in `actions`.
-fn consults(actions: &[Action]) -> Vec<(AskId, Boot)> {
+fn consults(actions: &[Action]) -> Vec<(AskId, InstanceId)> {
     let ask = |action: &Action| match action {
         Action::Consult { ask, to, .. } => Some((*ask, *to)),
         _ => None,
@@ -33,8 +33,8 @@ fn ready(actions: &[Action]) -> Option<bool> {
 }
 
 fn heads(of: &Member, head: u64) -> Message {
-    let Member { boot, incarnation, .. } = *of;
-    Message::Heads { scope: Scope::Some, heads: vec![Head { boot, incarnation, head }] }
+    let Member { boot: instance, incarnation, .. } = *of;
+    Message::Heads { scope: Scope::Some, heads: vec![Head { boot: instance, incarnation, head }] }
 }
 
 /// Creates a joining node whose first seed has replied with the member records of all `seeds`.
@@ -59,13 +59,13 @@ fn joining_after(lookup: Duration, seeds: &[Member]) -> (Node, Vec<Action>) {
     (node, actions)
 }
 
-fn answer(node: &mut Node, (ask, of): (AskId, Boot), messages: &[Message]) -> Vec<Action> {
+fn answer(node: &mut Node, (ask, of): (AskId, InstanceId), messages: &[Message]) -> Vec<Action> {
     let answer = Some(packet(of, messages).freeze());
     node.gossip.handle(node.now, Input::Answered { ask, answer });
     node.actions()
 }
 
-fn fail(node: &mut Node, (ask, _): (AskId, Boot)) -> Vec<Action> {
+fn fail(node: &mut Node, (ask, _): (AskId, InstanceId)) -> Vec<Action> {
     node.gossip.handle(node.now, Input::Answered { ask, answer: None });
     node.actions()
 }
@@ -106,7 +106,7 @@ fn readiness_does_not_wait_for_the_log_of_a_dead_member() {
     let seeds = [named(2), named(3)];
     let (mut node, actions) = joining(&seeds);
     let first = consults(&actions)[0];
-    let other = if first.1 == Boot(2) { &seeds[1] } else { &seeds[0] };
+    let other = if first.1 == InstanceId(2) { &seeds[1] } else { &seeds[0] };
     let actions = answer(&mut node, first, &[heads(other, 7)]);
     assert_eq!(ready(&actions), None, "the peer's log is still missing");
     let actions = node.hear(&named(first.1.0), &[dead(other)]);
@@ -118,9 +118,9 @@ fn readiness_does_not_wait_for_the_log_of_a_replaced_instance() {
     let seeds = [named(2), named(3)];
     let (mut node, actions) = joining(&seeds);
     let first = consults(&actions)[0];
-    let other = if first.1 == Boot(2) { &seeds[1] } else { &seeds[0] };
+    let other = if first.1 == InstanceId(2) { &seeds[1] } else { &seeds[0] };
     answer(&mut node, first, &[heads(other, 7)]);
-    let next = Member { boot: Boot(50), generation: 11, ..other.clone() };
+    let next = Member { boot: InstanceId(50), generation: 11, ..other.clone() };
     let actions = node.hear(&next, &[Message::Member(next.clone())]);
     assert_eq!(ready(&actions), Some(true));
 }
@@ -157,9 +157,10 @@ fn partial_sync_response_is_continued_immediately_with_the_same_peer() {
         let of = node.gossip.directory(wants[0].0).map(Replica::head);
         assert_eq!(of, Some(wants[0].1), "the request must start at the replica's head");
         let op = |at| Op { endpoint: format!("e-{at}").parse().unwrap(), weight: 1 };
-        let (boot, after) = wants[0];
+        let (instance, after) = wants[0];
         let ops = (after + 1..=after + 5).map(op).collect();
-        actions = answer(&mut node, open, &[Message::Ops { boot, first: after + 1, ops }]);
+        actions =
+            answer(&mut node, open, &[Message::Ops { boot: instance, first: after + 1, ops }]);
         rounds += 1;
     }
     assert_eq!((ready(&actions), rounds), (Some(true), 12));
@@ -181,7 +182,7 @@ fn join_stops_syncing_with_a_peer_that_makes_no_progress() {
 }
 
 /// A sync request and the logs that it asks for, each with the last sequence number already held.
-type Wanted = ((AskId, Boot), Vec<(Boot, u64)>);
+type Wanted = ((AskId, InstanceId), Vec<(InstanceId, u64)>);
 
 /// Asserts that `actions` contains exactly one sync request, and returns it.
 fn wanted(actions: &[Action]) -> Wanted {
@@ -189,7 +190,7 @@ fn wanted(actions: &[Action]) -> Wanted {
         Action::Consult { ask, to, bytes, .. } => {
             let (_, messages) = wire::open(bytes).unwrap();
             let wants = messages.filter_map(|message| match message.unwrap() {
-                Message::Want { boot, after } => Some((boot, after)),
+                Message::Want { boot: instance, after } => Some((instance, after)),
                 _ => None,
             });
             Some(((*ask, *to), wants.collect()))
@@ -199,7 +200,7 @@ fn wanted(actions: &[Action]) -> Wanted {
     let mut all: Vec<Wanted> = asked.collect();
     assert_eq!(all.len(), 1, "{actions:?}");
     let (open, wants) = all.remove(0);
-    let logs: BTreeSet<Boot> = wants.iter().map(|(boot, _)| *boot).collect();
+    let logs: BTreeSet<InstanceId> = wants.iter().map(|(instance, _)| *instance).collect();
     assert_eq!(logs.len(), wants.len(), "a log was requested twice");
     (open, wants)
 }
@@ -237,7 +238,7 @@ fn is_soon_ready_among_joining((mut node, mut actions): (Node, Vec<Action>)) {
 fn sync_response_reports_that_the_node_is_still_joining() {
     let ask = |node: &mut Node| {
         let all = Message::Heads { scope: Scope::All, heads: Vec::new() };
-        let bytes = packet(Boot(9), &[all]).freeze();
+        let bytes = packet(InstanceId(9), &[all]).freeze();
         node.gossip.handle(node.now, Input::Asked { ask: AskId(1), bytes });
         let actions = node.actions();
         let Some(Action::Answer { bytes, .. }) = actions.last() else { panic!("{actions:?}") };
@@ -267,8 +268,8 @@ fn newly_added_seeds_are_contacted_immediately() {
 #[test]
 fn dead_members_are_still_probed_after_many_members_have_left() {
     let mut node = Node::new();
-    for boot in 1_000..1_900 {
-        let other = named(boot);
+    for instance in 1_000..1_900 {
+        let other = named(instance);
         node.hear(&other, &[Message::Member(other.clone()), standing(&other, State::Left)]);
     }
     let gone = named(2);
@@ -282,7 +283,7 @@ fn dead_members_are_still_probed_after_many_members_have_left() {
 #[test]
 fn live_duplicate_node_id_is_reported_once_and_not_taken_over() {
     let mut node = Node::new();
-    let namesake = Member { boot: Boot(7), generation: 90, ..member(ME.0, "node-100") };
+    let namesake = Member { boot: InstanceId(7), generation: 90, ..member(ME.0, "node-100") };
     let actions = node.hear(&named(2), &[Message::Member(namesake.clone())]);
     let said = sent(&actions, namesake.addr);
     let seq = said.iter().find_map(|said| match said {
@@ -346,7 +347,7 @@ fn unacknowledged_leave_falls_back_to_tcp_sync() {
     while last.is_empty() {
         let actions = node.pass(Duration::from_millis(10));
         assert!(!actions.contains(&Action::Left), "the node left without a sync request");
-        let farewell = |(ask, to): (AskId, Boot)| (to == friend.boot).then_some((ask, to));
+        let farewell = |(ask, to): (AskId, InstanceId)| (to == friend.boot).then_some((ask, to));
         last = consults(&actions).into_iter().filter_map(farewell).collect();
     }
     assert_eq!(answer(&mut node, last[0], &[]), [Action::Left]);

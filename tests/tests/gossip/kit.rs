@@ -13,31 +13,31 @@ use core::time::Duration;
 use pico_core::gossip::wire::{self, Envelope, Message, Standing};
 use pico_core::gossip::{Action, Input, Machine, Member, NodeId, Pace, Ring, Settings, State};
 use pico_core::host::DATAGRAM_MAX;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::{Instant, Machine as _, Seed};
 
-pub const ME: Boot = Boot(100);
+pub const ME: InstanceId = InstanceId(100);
 pub const TOP: u64 = (1 << 60) - 1;
 
 pub fn addr(port: u16) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, 1], port))
 }
 
-pub fn member(boot: u64, name: &str) -> Member {
+pub fn member(instance: u64, name: &str) -> Member {
     Member {
-        boot: Boot(boot),
+        boot: InstanceId(instance),
         generation: 10,
         incarnation: 0,
         state: State::Alive,
-        addr: addr(u16::try_from(boot % 60_000 + 1).unwrap()),
+        addr: addr(u16::try_from(instance % 60_000 + 1).unwrap()),
         versions: (1, 1),
         id: NodeId::parse(name.as_bytes()).unwrap(),
         notes: Vec::new(),
     }
 }
 
-pub fn named(boot: u64) -> Member {
-    member(boot, &format!("node-{boot}"))
+pub fn named(instance: u64) -> Member {
+    member(instance, &format!("node-{instance}"))
 }
 
 /// A gossip state machine and its clock.
@@ -50,10 +50,18 @@ impl Node {
     pub fn new() -> Self {
         let now = Instant::from_nanos(1_000_000_000);
         let Member { generation, addr, id, .. } = named(ME.0);
-        let (cluster, boot, notes) = ("pico".into(), ME, Vec::new());
+        let (cluster, instance, notes) = ("pico".into(), ME, Vec::new());
         let pace = Pace::default();
-        let settings =
-            Settings { cluster, keys: Ring::default(), boot, generation, id, addr, notes, pace };
+        let settings = Settings {
+            cluster,
+            keys: Ring::default(),
+            boot: instance,
+            generation,
+            id,
+            addr,
+            notes,
+            pace,
+        };
         Self { gossip: Machine::new(now, settings, &Seed::from_u64(1)), now }
     }
 
@@ -62,7 +70,12 @@ impl Node {
         self.hear_at(from.boot, from.addr, messages)
     }
 
-    pub fn hear_at(&mut self, from: Boot, addr: SocketAddr, messages: &[Message]) -> Vec<Action> {
+    pub fn hear_at(
+        &mut self,
+        from: InstanceId,
+        addr: SocketAddr,
+        messages: &[Message],
+    ) -> Vec<Action> {
         let bytes = packet(from, messages);
         self.gossip.handle(self.now, Input::Datagram { from: addr, bytes });
         self.actions()
@@ -109,9 +122,9 @@ impl Node {
         all
     }
 
-    pub fn state(&self, boot: u64) -> Option<State> {
+    pub fn state(&self, instance: u64) -> Option<State> {
         let mut members = self.gossip.members();
-        members.find(|member| member.boot == Boot(boot)).map(|member| member.state)
+        members.find(|member| member.boot == InstanceId(instance)).map(|member| member.state)
     }
 }
 
@@ -124,7 +137,7 @@ pub fn among(friends: &[Member]) -> Node {
     node
 }
 
-pub fn packet(from: Boot, messages: &[Message]) -> BytesMut {
+pub fn packet(from: InstanceId, messages: &[Message]) -> BytesMut {
     let mut bytes = BytesMut::new();
     Envelope { cluster: "pico", from }.put(&mut bytes);
     for message in messages {
@@ -153,8 +166,8 @@ pub fn datagrams(actions: &[Action]) -> usize {
 }
 
 pub fn standing(of: &Member, state: State) -> Message {
-    let Member { boot, incarnation, .. } = *of;
-    Message::Standing(Standing { boot, incarnation, state, by: boot })
+    let Member { boot: instance, incarnation, .. } = *of;
+    Message::Standing(Standing { boot: instance, incarnation, state, by: instance })
 }
 
 /// Builds the message with which a node announces that it has declared `of` dead.

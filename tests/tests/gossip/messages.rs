@@ -12,7 +12,7 @@ use pico_core::Machine as _;
 use pico_core::gossip::directory::Op;
 use pico_core::gossip::wire::{Envelope, Head, Message, Scope, Standing};
 use pico_core::gossip::{Action, Input, Member, State};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 
 #[test]
 fn packets_from_another_cluster_are_counted_and_ignored() {
@@ -20,7 +20,7 @@ fn packets_from_another_cluster_are_counted_and_ignored() {
     let mut bytes = BytesMut::new();
     Envelope { cluster: "other", from: friend.boot }.put(&mut bytes);
     Message::Member(friend.clone()).put(&mut bytes);
-    Message::Ping { seq: 1, target: Boot(0) }.put(&mut bytes);
+    Message::Ping { seq: 1, target: InstanceId(0) }.put(&mut bytes);
     node.gossip.handle(node.now, Input::Datagram { from: friend.addr, bytes });
     assert_eq!(node.actions(), []);
     assert_eq!((node.state(2), node.gossip.counts().strange), (None, 1));
@@ -44,8 +44,8 @@ fn node_refutes_its_death_to_a_peer_that_it_considers_dead() {
     let mut node = among(std::slice::from_ref(&friend));
     node.hear(&named(3), &[dead(&friend)]);
     let dead = |incarnation| {
-        let (boot, by) = (ME, friend.boot);
-        Message::Standing(Standing { boot, incarnation, state: State::Dead, by })
+        let (instance, by) = (ME, friend.boot);
+        Message::Standing(Standing { boot: instance, incarnation, state: State::Dead, by })
     };
     let ping = Message::Ping { seq: 1, target: ME };
     // The node refutes immediately, and does so again when the claim is outdated, because it
@@ -65,7 +65,7 @@ fn node_refutes_its_death_to_a_peer_that_it_considers_dead() {
 fn node_repeats_its_refutation_when_a_live_peer_repeats_a_stale_death() {
     let friends = [named(2), named(3)];
     let mut node = among(&friends);
-    let stale = Standing { boot: ME, incarnation: 0, state: State::Dead, by: Boot(2) };
+    let stale = Standing { boot: ME, incarnation: 0, state: State::Dead, by: InstanceId(2) };
     node.hear(&friends[0], &[Message::Standing(stale)]);
     // The refutation has finished spreading, but the accuser missed it and repeats its claim.
     node.pass_among(Duration::from_mins(1), &friends);
@@ -146,8 +146,8 @@ fn death_reported_by_a_peer_counts_as_a_refutable_suspicion() {
     let friends: Vec<Member> = (2..12).map(named).collect();
     let suspect = named(12);
     let agree = |node: &mut Node, by: &Member| {
-        let (boot, state) = (suspect.boot, State::Dead);
-        let said = Standing { boot, incarnation: 0, state, by: by.boot };
+        let (instance, state) = (suspect.boot, State::Dead);
+        let said = Standing { boot: instance, incarnation: 0, state, by: by.boot };
         node.hear(by, &[Message::Standing(said)]);
     };
     for refuted in [false, true] {
@@ -180,8 +180,8 @@ fn standings(actions: &[Action], to: &Member) -> Vec<Standing> {
 
 /// Builds a report that the member `of` is suspected of having failed.
 fn accusation(of: &Member) -> Standing {
-    let Member { boot, incarnation, .. } = *of;
-    Standing { boot, incarnation, state: State::Suspect, by: boot }
+    let Member { boot: instance, incarnation, .. } = *of;
+    Standing { boot: instance, incarnation, state: State::Suspect, by: instance }
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn endpoints_of_a_dead_member_are_withdrawn() {
     let mut node = among(std::slice::from_ref(&friend));
     let op = |weight| Op { endpoint: "web".parse().unwrap(), weight };
     let ops = Message::Ops { boot: friend.boot, first: 1, ops: vec![op(1)] };
-    let serves = |changes| Action::Serves { boot: Boot(2), changes };
+    let serves = |changes| Action::Serves { boot: InstanceId(2), changes };
     assert!(node.hear(&friend, &[ops]).contains(&serves(vec![op(1)])));
     let told = node.hear(&named(3), &[dead(&friend)]);
     assert!(told.contains(&serves(vec![op(0)])), "{told:?}");
@@ -242,7 +242,7 @@ fn probe_missed_during_a_local_suspension_raises_no_suspicion() {
 /// Runs a node for 10 s after most of its peers have died unnoticed. The first three peers
 /// acknowledge its pings, and answer its indirect probe requests with a nack. Returns the helper
 /// and the target of each such request.
-fn after_a_mass_death(node: &mut Node, friends: &[Member]) -> Vec<(Boot, Boot)> {
+fn after_a_mass_death(node: &mut Node, friends: &[Member]) -> Vec<(InstanceId, InstanceId)> {
     let mut relays = Vec::new();
     for _ in 0..2_000 {
         let actions = node.pass(Duration::from_millis(5));
@@ -300,8 +300,8 @@ fn suspicion_timeout_shortened_into_the_past_does_not_affect_local_health() {
     let mut node = among(&friends);
     node.hear(&suspect, &[Message::Member(suspect.clone())]);
     let accuse = |node: &mut Node, by: &Member| {
-        let (boot, incarnation, state) = (suspect.boot, 0, State::Suspect);
-        let said = Standing { boot, incarnation, state, by: by.boot };
+        let (instance, incarnation, state) = (suspect.boot, 0, State::Suspect);
+        let said = Standing { boot: instance, incarnation, state, by: by.boot };
         node.hear(by, &[Message::Standing(said)]);
     };
     accuse(&mut node, &friends[0]);
@@ -343,7 +343,8 @@ fn first_update_after_a_quiet_period_is_gossiped_immediately_then_in_rounds() {
         let actions = node.pass_among(Duration::from_millis(span), &friends);
         let round = |friend: &&Member| {
             let said = sent(&actions, friend.addr);
-            let tells = |one: &Message| matches!(one, Message::Member(of) if of.boot == Boot(11));
+            let tells =
+                |one: &Message| matches!(one, Message::Member(of) if of.boot == InstanceId(11));
             let pings = |one: &Message| matches!(one, Message::Ping { .. });
             let times = said.iter().filter(|one| tells(one)).count();
             assert!(times < 2, "duplicate update in one datagram: {said:?}");

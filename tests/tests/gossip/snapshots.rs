@@ -11,7 +11,7 @@ use pico_core::Machine as _;
 use pico_core::gossip::directory::{Op, Replica};
 use pico_core::gossip::wire::{self, Message};
 use pico_core::gossip::{Action, Input, Member};
-use pico_core::id::{AskId, Boot};
+use pico_core::id::{AskId, InstanceId};
 
 #[test]
 fn response_to_an_abandoned_snapshot_request_is_ignored() {
@@ -41,26 +41,26 @@ fn response_to_an_abandoned_snapshot_request_is_ignored() {
 fn snapshot_fetch_completes_while_the_log_grows() {
     let [owner, other] = [named(2), named(3)];
     let mut node = among(&[owner.clone(), other.clone()]);
-    let boot = owner.boot;
+    let instance = owner.boot;
     let op = |at: u64| Op { endpoint: format!("e-{at}").parse().unwrap(), weight: 1 };
-    let ask = consulted(&node.hear(&other, &[Message::Behind { boot, head: 10 }]));
+    let ask = consulted(&node.hear(&other, &[Message::Behind { boot: instance, head: 10 }]));
     let mut answer = |ask, messages: &[Message]| {
         let answer = Some(packet(other.boot, messages).freeze());
         node.gossip.handle(node.now, Input::Answered { ask, answer });
         node.actions()
     };
-    let page = |head, last, entries| Message::Page { boot, head, last, entries };
+    let page = |head, last, entries| Message::Page { boot: instance, head, last, entries };
     let ask = consulted(&answer(ask, &[page(10, false, vec![op(1)])]));
     // The log grows between the first page and the second.
     let ask = consulted(&answer(ask, &[page(12, true, vec![op(2)])]));
     // The log grows again, so the response has more ops than the snapshot needs.
     let ops = |range: core::ops::RangeInclusive<u64>| Message::Ops {
-        boot,
+        boot: instance,
         first: *range.start(),
         ops: range.map(op).collect(),
     };
     answer(ask, &[ops(11..=12), ops(13..=14)]);
-    assert!(node.gossip.directory(boot).map(Replica::head) >= Some(12));
+    assert!(node.gossip.directory(instance).map(Replica::head) >= Some(12));
 }
 
 #[test]
@@ -73,10 +73,10 @@ fn queued_snapshot_fetches_start_as_soon_as_a_slot_is_free() {
     let mut asked = consultations(&node.hear(other, &all));
     let mut fetched = 0;
     // Each response frees a slot, and the next fetch must start without waiting for a timer.
-    while let Some((ask, to, boot)) = asked.pop() {
+    while let Some((ask, to, instance)) = asked.pop() {
         assert_eq!(to, other.boot);
         let entries = vec![Op { endpoint: "web".parse().unwrap(), weight: 1 }];
-        let page = Message::Page { boot, head: 10, last: true, entries };
+        let page = Message::Page { boot: instance, head: 10, last: true, entries };
         let answer = Some(packet(to, &[page]).freeze());
         node.gossip.handle(node.now, Input::Answered { ask, answer });
         asked.extend(consultations(&node.actions()));
@@ -89,15 +89,15 @@ fn queued_snapshot_fetches_start_as_soon_as_a_slot_is_free() {
 }
 
 /// Returns the snapshot requests in `actions`, each as request ID, peer and log owner.
-fn consultations(actions: &[Action]) -> Vec<(AskId, Boot, Boot)> {
+fn consultations(actions: &[Action]) -> Vec<(AskId, InstanceId, InstanceId)> {
     let asked = actions.iter().filter_map(|action| match action {
         Action::Consult { ask, to, bytes, .. } => {
             let (_, mut messages) = wire::open(bytes).unwrap();
-            let boot = messages.find_map(|message| match message.unwrap() {
-                Message::PageWant { boot, .. } => Some(boot),
+            let instance = messages.find_map(|message| match message.unwrap() {
+                Message::PageWant { boot: instance, .. } => Some(instance),
                 _ => None,
             })?;
-            Some((*ask, *to, boot))
+            Some((*ask, *to, instance))
         }
         _ => None,
     });

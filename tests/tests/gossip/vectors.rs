@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use pico_core::gossip::directory::Op;
 use pico_core::gossip::wire::{self, Envelope, Message, Scope};
 use pico_core::gossip::{Member, State};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::routing::EndpointId;
 use std::fmt::Write as _;
 use std::path::Path;
@@ -42,7 +42,8 @@ fn snapshots_of_a_million_endpoints_fit_in_19_megabytes() {
         for part in names.chunks(3_000) {
             let op = |name: &String| Op { endpoint: name.parse().unwrap(), weight: 1 };
             let entries = part.iter().map(op).collect();
-            Message::Page { boot: Boot(1), head: 100_000, last: false, entries }.put(&mut bytes);
+            Message::Page { boot: InstanceId(1), head: 100_000, last: false, entries }
+                .put(&mut bytes);
         }
     }
     // `spec/gossip.md` promises 20 MB, including about 5% of transport overhead.
@@ -92,10 +93,10 @@ fn show(message: &Message) -> String {
         Message::Nack { seq } => format!("nack {seq}"),
         Message::Member(member) => show_member(member),
         Message::Standing(said) => {
-            let (boot, by, state) = (said.boot.0, said.by.0, word(said.state));
-            format!("standing {boot:016x} {} {state} by {by:016x}", said.incarnation)
+            let (instance, by, state) = (said.boot.0, said.by.0, word(said.state));
+            format!("standing {instance:016x} {} {state} by {by:016x}", said.incarnation)
         }
-        Message::Who(boot) => format!("who {:016x}", boot.0),
+        Message::Who(instance) => format!("who {:016x}", instance.0),
         Message::Root(hash) => format!("root {hash:016x}"),
         Message::Heads { scope, heads } => {
             let scope = match scope {
@@ -108,29 +109,34 @@ fn show(message: &Message) -> String {
                 all
             })
         }
-        Message::Ops { boot, first, ops } => {
-            format!("ops {:016x} from {first}{}", boot.0, list(ops))
+        Message::Ops { boot: instance, first, ops } => {
+            format!("ops {:016x} from {first}{}", instance.0, list(ops))
         }
-        Message::Want { boot, after } => format!("want {:016x} after {after}", boot.0),
-        Message::Behind { boot, head } => format!("behind {:016x} head {head}", boot.0),
-        Message::PageWant { boot, after } => {
+        Message::Want { boot: instance, after } => {
+            format!("want {:016x} after {after}", instance.0)
+        }
+        Message::Behind { boot: instance, head } => {
+            format!("behind {:016x} head {head}", instance.0)
+        }
+        Message::PageWant { boot: instance, after } => {
             let after = after.as_ref().map_or("-", EndpointId::as_str);
-            format!("page-want {:016x} after {after}", boot.0)
+            format!("page-want {:016x} after {after}", instance.0)
         }
-        Message::Page { boot, head, last, entries } => {
+        Message::Page { boot: instance, head, last, entries } => {
             let last = if *last { "last" } else { "more" };
-            format!("page {:016x} head {head} {last}{}", boot.0, list(entries))
+            format!("page {:016x} head {head} {last}{}", instance.0, list(entries))
         }
         Message::Joining => "joining".into(),
     }
 }
 
 fn show_member(member: &Member) -> String {
-    let Member { boot, generation, incarnation, state, addr, versions, id, notes } = member;
+    let Member { boot: instance, generation, incarnation, state, addr, versions, id, notes } =
+        member;
     let (state, (low, high)) = (word(*state), versions);
     let all = format!(
         "member {:016x} {generation} {incarnation} {state} {addr} {low}-{high} {id}",
-        boot.0
+        instance.0
     );
     notes.iter().fold(all, |mut all, (key, value)| {
         write!(all, " {key}=\"{value}\"").unwrap();

@@ -5,7 +5,7 @@ use bytes::{Buf, BytesMut};
 use pico_core::head::{Fields, elements, valid_name, valid_value};
 use pico_core::host::{Action, Interest};
 use pico_core::id::WorkerId;
-use pico_core::id::{Boot, ConnIds, ConnMap, Side};
+use pico_core::id::{ConnIds, ConnMap, InstanceId, Side};
 use pico_core::routing::{
     Change, EndpointId, Failure, Loads, PeerHealth, Place, Routes, Tried, Upstream, choose,
 };
@@ -163,7 +163,7 @@ proptest! {
 
 #[test]
 fn routing_table_iterates_in_name_order_from_any_cursor() {
-    let upstream = Upstream { place: Place::Node(Boot(1)), weight: 1 };
+    let upstream = Upstream { place: Place::Node(InstanceId(1)), weight: 1 };
     let names = (0..10_000_u64).map(|at| format!("e-{}", at * 617_933 % 10_000));
     let names: Vec<EndpointId> = names.map(|name| name.parse().unwrap()).collect();
     let mut routes = Routes::new();
@@ -240,13 +240,13 @@ fn upstreams(count: u32) -> Vec<Upstream> {
 }
 
 /// The peer health lookup of a node without peers.
-const fn nobody(_: Boot) -> Option<PeerHealth> {
+const fn nobody(_: InstanceId) -> Option<PeerHealth> {
     None
 }
 
 /// The peer health lookup of a node with one healthy peer.
-fn alive(boot: Boot) -> Option<PeerHealth> {
-    (boot == Boot(1)).then_some(PeerHealth::Alive)
+fn alive(instance: InstanceId) -> Option<PeerHealth> {
+    (instance == InstanceId(1)).then_some(PeerHealth::Alive)
 }
 
 #[test]
@@ -264,7 +264,7 @@ fn less_loaded_of_two_upstreams_is_chosen() {
 fn upstream_load_is_doubled_if_remote_and_divided_by_weight() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
-    two[1].place = Place::Node(Boot(1));
+    two[1].place = Place::Node(InstanceId(1));
     let loads = Loads::new();
     let first = |two: &[Upstream], dice: &mut _| {
         (0..50)
@@ -281,9 +281,9 @@ fn unhealthy_nodes_are_a_last_resort_and_tried_or_unknown_ones_are_skipped() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let loads = Loads::new();
-    two[0].place = Place::Node(Boot(1));
+    two[0].place = Place::Node(InstanceId(1));
     for standing in [PeerHealth::Suspect, PeerHealth::Leaving] {
-        let known = |boot| (boot == Boot(1)).then_some(standing);
+        let known = |instance| (instance == InstanceId(1)).then_some(standing);
         for _ in 0..20 {
             let chosen = choose(&two, &loads, known, None, &mut dice).unwrap();
             assert_eq!(chosen.place, two[1].place);
@@ -303,10 +303,10 @@ fn retry_uses_the_same_node_only_with_several_upstreams_and_no_healthy_alternati
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let loads = Loads::new();
-    (two[0].place, two[1].place) = (Place::Node(Boot(1)), Place::Node(Boot(2)));
+    (two[0].place, two[1].place) = (Place::Node(InstanceId(1)), Place::Node(InstanceId(2)));
     let place = two[0].place;
     let mut chosen = |two: &[Upstream], failure, first, second| {
-        let known = |boot| Some(if boot == Boot(1) { first } else { second });
+        let known = |instance| Some(if instance == InstanceId(1) { first } else { second });
         let tried = Some(Tried { place, failure });
         choose(two, &loads, known, tried, &mut dice).map(|upstream| upstream.place)
     };
@@ -334,10 +334,10 @@ fn retry_uses_an_unreachable_node_only_without_an_alternative() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let loads = Loads::new();
-    (two[0].place, two[1].place) = (Place::Node(Boot(1)), Place::Node(Boot(2)));
+    (two[0].place, two[1].place) = (Place::Node(InstanceId(1)), Place::Node(InstanceId(2)));
     let place = two[0].place;
     let mut chosen = |two: &[Upstream], failure, first, second| {
-        let known = |boot| if boot == Boot(1) { first } else { second };
+        let known = |instance| if instance == InstanceId(1) { first } else { second };
         let tried = Some(Tried { place, failure });
         choose(two, &loads, known, tried, &mut dice).map(|upstream| upstream.place)
     };
@@ -363,7 +363,7 @@ fn healthy_remote_node_is_preferred_over_a_busy_local_tunnel() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let mut loads = Loads::new();
-    two[0].place = Place::Node(Boot(1));
+    two[0].place = Place::Node(InstanceId(1));
     loads.begin(two[1].place);
     loads.begin(two[1].place);
     for _ in 0..20 {

@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::gossip::wire::{Envelope, Message, Standing};
 use pico_core::gossip::{Action, Input, Machine, Member, NodeId, Pace, Ring, Settings, State};
-use pico_core::id::{AskId, Boot};
+use pico_core::id::{AskId, InstanceId};
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::choices::Choices;
 use pico_sim::exhaust::{self, States};
@@ -17,8 +17,8 @@ fn addr(node: usize) -> SocketAddr {
     SocketAddr::from(([10, 0, 0, u8::try_from(node + 1).unwrap()], 8003))
 }
 
-fn boot(node: usize) -> Boot {
-    Boot(u64::try_from(node).unwrap() + 1)
+fn instance_id(node: usize) -> InstanceId {
+    InstanceId(u64::try_from(node).unwrap() + 1)
 }
 
 fn name(node: usize) -> NodeId {
@@ -29,7 +29,7 @@ fn machine(now: Instant, node: usize) -> Machine {
     let settings = Settings {
         cluster: "pico".into(),
         keys: Ring::default(),
-        boot: boot(node),
+        boot: instance_id(node),
         generation: 10,
         id: name(node),
         addr: addr(node),
@@ -42,7 +42,7 @@ fn machine(now: Instant, node: usize) -> Machine {
 /// Delivers a message from a third-party node to `machine`.
 fn hear(machine: &mut Machine, message: &Message) {
     let mut bytes = BytesMut::new();
-    Envelope { cluster: "pico", from: boot(8) }.put(&mut bytes);
+    Envelope { cluster: "pico", from: instance_id(8) }.put(&mut bytes);
     message.put(&mut bytes);
     machine.handle(Instant::ZERO, Input::Datagram { from: addr(8), bytes });
     while machine.poll().is_some() {}
@@ -53,7 +53,7 @@ fn hear(machine: &mut Machine, message: &Message) {
 fn saying(choices: &mut Choices, runs: usize) -> Member {
     let run = choices.below(runs);
     Member {
-        boot: boot(run + 3),
+        boot: instance_id(run + 3),
         generation: 10 + u64::try_from(run).unwrap(),
         incarnation: u64::try_from(choices.below(3)).unwrap(),
         state: *choices.pick(&State::ALL),
@@ -109,9 +109,9 @@ fn state_only_update_of_a_known_member_acts_like_a_full_record() {
         let mut highest = known;
         for left in (0..SAYINGS).rev() {
             let mut said = saying(choices, 1);
-            let Member { boot, incarnation, state, .. } = said;
+            let Member { boot: instance, incarnation, state, .. } = said;
             let own = [State::Alive, State::Leaving, State::Left].contains(&state);
-            let by = if own { boot } else { Boot(8) };
+            let by = if own { instance } else { InstanceId(8) };
             let message = if choices.chance(1, 2) {
                 if state == State::Dead {
                     // A third party's claim of death counts only as a suspicion of a live member,
@@ -123,7 +123,7 @@ fn state_only_update_of_a_known_member_acts_like_a_full_record() {
                         highest.clone()
                     };
                 }
-                Message::Standing(Standing { boot, incarnation, state, by })
+                Message::Standing(Standing { boot: instance, incarnation, state, by })
             } else {
                 Message::Member(said.clone())
             };
@@ -246,7 +246,7 @@ impl Net {
     /// Returns the state of node 0 in the member list of the node `by`.
     fn held(&self, by: usize) -> Option<State> {
         let mut members = self.nodes[by].members();
-        members.find(|member| member.boot == boot(0)).map(|member| member.state)
+        members.find(|member| member.boot == instance_id(0)).map(|member| member.state)
     }
 }
 

@@ -5,7 +5,7 @@
 use crate::kit::{Agent, Rig};
 use pico_core::auth::Grant;
 use pico_core::host::{self, Port};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::Message;
@@ -20,7 +20,8 @@ use std::collections::BTreeSet;
 /// Returns a single-node cluster that has one agent and has received some requests.
 fn rig() -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
-    let settings = Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() };
+    let settings =
+        Settings { write, node_id: "n1".into(), boot: InstanceId(1), ..Settings::default() };
     let rig = Rig::among(2, settings).with_details().with_history().reconfigured(|config| {
         config.fixed_ports.push(("[::]:5432".parse().unwrap(), "db".parse().unwrap()));
     });

@@ -12,7 +12,7 @@ use http::{Method, StatusCode};
 use pico_core::auth::Token;
 use pico_core::event::Restriction;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::id::{Boot, StreamId};
+use pico_core::id::{InstanceId, StreamId};
 use pico_core::internal::agent::AccessReport;
 use pico_core::rpc::{Action, Input, Reset, Role, Word};
 use pico_core::{Limits, Machine as _, Reason};
@@ -166,7 +166,7 @@ impl Run {
             "drain" => Input::Drain,
             "nodes" => Input::Nodes(word().parse().unwrap()),
             "token" => Input::Token(Token::new(word().as_bytes())),
-            "shortcut" => Input::Shortcut(Boot(word().parse().unwrap()), word() == "true"),
+            "shortcut" => Input::Shortcut(InstanceId(word().parse().unwrap()), word() == "true"),
             "paused" => Input::Paused(word() == "true"),
             "urls" => Input::Urls(rest.split_ascii_whitespace().map(str::to_owned).collect()),
             "lost" => Input::Lost(reason(word())),
@@ -238,7 +238,7 @@ fn show(action: &Action<u64>) -> String {
         Action::Nodes(count) => format!("nodes {count}"),
         Action::Urls(urls) => format!("urls {}", urls.join(" ")),
         Action::Token(token) => format!("token {}", token.as_bytes().escape_ascii()),
-        Action::Shortcut(Boot(first), wanted) => format!("shortcut {first} {wanted}"),
+        Action::Shortcut(InstanceId(first), wanted) => format!("shortcut {first} {wanted}"),
         Action::Paused(paused) => format!("paused {paused}"),
         Action::Closed(reason) => format!("closed {}", reason.told().code),
     }
@@ -322,7 +322,7 @@ fn access_report(words: &str) -> AccessReport {
             "networks" => report.restrictions.push(Restriction::Networks),
             "shared" => report.shared = true,
             "standby" => report.standby = true,
-            instance => report.nodes.push(Boot(instance.parse().unwrap())),
+            instance => report.nodes.push(InstanceId(instance.parse().unwrap())),
         }
     }
     report

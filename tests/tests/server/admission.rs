@@ -5,7 +5,7 @@
 use crate::server::kit::Rig;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::Port;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::server::Settings;
 use std::time::Duration;
 
@@ -18,7 +18,7 @@ fn status(rig: &mut Rig, port: Port, line: &str, headers: &str) -> u16 {
 
 #[test]
 fn web_page_can_neither_query_a_node_nor_open_a_tcp_connection() {
-    let rig = &mut Rig::with(1, Settings { boot: Boot(1), ..Settings::default() });
+    let rig = &mut Rig::with(1, Settings { boot: InstanceId(1), ..Settings::default() });
     let upgrade = "connection: upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\n\
         sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-protocol: pico.tcp.v1\r\n";
     for (port, line, headers) in [

@@ -3,13 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use pico_core::Wall;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::internal::api::management::Change;
 use pico_core::internal::records::{Kind, Machine, Options};
 
 /// Stores entries, each with its position, role and tenant. Returns the positions that remain.
 fn kept<'a>(entries: impl Iterator<Item = (usize, (&'a str, String))>) -> Vec<usize> {
-    let mut options = Options::new(Boot(1));
+    let mut options = Options::new(InstanceId(1));
     options.kind_bytes = 256 << 10;
     let mut records = Machine::new(options);
     for (position, (role, tenant)) in entries {

@@ -5,7 +5,7 @@
 use crate::server::kit::{Agent, At, Rig, gossip_settings};
 use pico_core::gossip;
 use pico_core::host::{Fault, Host as _, Input, Port};
-use pico_core::id::{Boot, ConnId};
+use pico_core::id::{ConnId, InstanceId};
 use pico_core::server::Settings;
 use pico_core::{Limits, Machine as _, Seed};
 use serde_json::{Value, json};
@@ -22,8 +22,8 @@ pub(crate) struct Net {
 
 pub(crate) fn settings(node: u16) -> Settings {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
-    let boot = Boot(u64::from(node) + 1);
-    Settings { write, node_id: format!("n{node}"), boot, ..Settings::default() }
+    let instance = InstanceId(u64::from(node) + 1);
+    Settings { write, node_id: format!("n{node}"), boot: instance, ..Settings::default() }
 }
 
 pub(crate) fn send(rig: &mut Rig, path: &str) -> At {

@@ -12,7 +12,7 @@ use crate::server::mesh::Mesh;
 use pico_core::auth::{EndpointPattern, Grant, RevokedName};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Port};
-use pico_core::id::{Boot, WorkerId};
+use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::records::Kind;
 use pico_core::internal::server::ToNode;
 use pico_core::node::Message;
@@ -526,7 +526,7 @@ fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_withou
 fn endpoint_limit_counts_older_tunnels_other_nodes_and_handshakes() {
     let rig = &mut node(0, &[Port::Admin]);
     let older = online(rig, "acme-a", "-");
-    let remote = Upstream { place: Place::Node(Boot(9)), weight: 1 };
+    let remote = Upstream { place: Place::Node(InstanceId(9)), weight: 1 };
     let change = ToNode::Changed(Change::Put("acme-b".parse().unwrap(), remote).into());
     rig.write_to(Address::Node, Message::Node(change));
     ok(rig, "PATCH /tenants/acme", r#"{"limits": {"endpoints": 3}}"#);

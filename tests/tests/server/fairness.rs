@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::words::{GET, POST, body, credit, status};
-use crate::server::kit::{Agent, Cluster, Rig, boot, data};
+use crate::server::kit::{Agent, Cluster, Rig, data, instance_id};
 use pico_core::Limits;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::Port;
@@ -71,7 +71,7 @@ fn extra_links_open_when_links_are_full_and_close_when_idle() {
 #[test]
 fn queued_calls_get_enough_links_whichever_node_has_the_lower_stream_limit() {
     for limits in [[narrow(), Settings::default()], [Settings::default(), narrow()]] {
-        let rig = |(at, settings)| Rig::with(1, Settings { boot: boot(at), ..settings });
+        let rig = |(at, settings)| Rig::with(1, Settings { boot: instance_id(at), ..settings });
         let mut c = Cluster::of(limits.into_iter().enumerate().map(rig).collect());
         let names: Vec<_> = (0..5 * STREAMS).map(|at| format!("e{at}")).collect();
         let agents: Vec<_> = names.iter().map(|name| c.agent(1, 0, name)).collect();

@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use pico_core::gossip::wire::{self, Envelope, Message};
 use pico_core::gossip::{Member, NodeId, State};
 use pico_core::host::Port;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::server::Settings;
 use pico_core::{Instant, Limits};
 use std::net::SocketAddr;
@@ -25,12 +25,12 @@ const LINK: &str = "GET /pico/v1/node HTTP/1.1\r\nHost: n\r\nConnection: upgrade
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
 fn limited(limits: Limits) -> Settings {
-    Settings { boot: Boot(1), limits: Arc::new(limits), ..Settings::default() }
+    Settings { boot: InstanceId(1), limits: Arc::new(limits), ..Settings::default() }
 }
 
 fn packet(from: u64, messages: &[Message]) -> BytesMut {
     let mut bytes = BytesMut::new();
-    Envelope { cluster: "pico", from: Boot(from) }.put(&mut bytes);
+    Envelope { cluster: "pico", from: InstanceId(from) }.put(&mut bytes);
     for message in messages {
         message.put(&mut bytes);
     }
@@ -39,7 +39,7 @@ fn packet(from: u64, messages: &[Message]) -> BytesMut {
 
 /// Returns the HTTP head and the body of a sync request.
 fn question() -> (String, Vec<u8>) {
-    let body = packet(9, &[Message::Ping { seq: 1, target: Boot(1) }]).to_vec();
+    let body = packet(9, &[Message::Ping { seq: 1, target: InstanceId(1) }]).to_vec();
     let length = body.len();
     let head = format!("POST /pico/v1/gossip HTTP/1.1\r\nHost: n\r\nContent-Length: {length}\r\n");
     (head + "\r\n", body)
@@ -92,9 +92,9 @@ fn draining_node_answers_gossip_syncs_but_refuses_new_links() {
 }
 
 /// Delivers a datagram in which another node announces itself as alive.
-fn meet(rig: &mut Rig, boot: u64, id: &str, there: SocketAddr) {
+fn meet(rig: &mut Rig, instance: u64, id: &str, there: SocketAddr) {
     let member = Member {
-        boot: Boot(boot),
+        boot: InstanceId(instance),
         generation: u64::from(u32::MAX),
         incarnation: 0,
         state: State::Alive,
@@ -103,11 +103,11 @@ fn meet(rig: &mut Rig, boot: u64, id: &str, there: SocketAddr) {
         id: NodeId::parse(id.as_bytes()).unwrap(),
         notes: Vec::new(),
     };
-    rig.datagram(there, packet(boot, &[Message::Member(member)]));
+    rig.datagram(there, packet(instance, &[Message::Member(member)]));
 }
 
 /// Acknowledges every ping that the node has sent to the address `there`.
-fn acknowledge(rig: &mut Rig, boot: u64, there: SocketAddr) {
+fn acknowledge(rig: &mut Rig, instance: u64, there: SocketAddr) {
     let all = rig.datagrams.iter().filter(|(to, _)| *to == there);
     let acks = all.flat_map(|(_, bytes)| {
         let (_, messages) = wire::open(bytes).unwrap();
@@ -117,7 +117,7 @@ fn acknowledge(rig: &mut Rig, boot: u64, there: SocketAddr) {
         })
     });
     let acks: Vec<Message> = acks.collect();
-    rig.datagram(there, packet(boot, &acks));
+    rig.datagram(there, packet(instance, &acks));
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! A harness for the histories of several nodes, in which the test decides when records replicate.
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use pico_core::id::{Boot, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::history::{
     Action, Agent, AgentFilter, Cause, Delivery, History, Input, Observation, OfflineFilter,
     Options, Outcome, PeerState, TunnelChange, Window,
@@ -54,17 +54,18 @@ pub(crate) fn id(endpoint: &str) -> EndpointId {
     endpoint.parse().unwrap()
 }
 
-pub(crate) fn boot(node: usize) -> Boot {
-    Boot(node as u64 + 1)
+pub(crate) fn instance_id(node: usize) -> InstanceId {
+    InstanceId(node as u64 + 1)
 }
 
 impl Net {
     pub(crate) fn new(count: usize, options: Options) -> Self {
         let member = move |node: usize| {
-            let (me, seed) = ((boot(node), &*format!("n{node}")), Seed::from_u64(node as u64));
+            let (me, seed) =
+                ((instance_id(node), &*format!("n{node}")), Seed::from_u64(node as u64));
             let mut history = History::new(Instant::ZERO, START_MS, me, options.clone(), &seed);
             for other in (0..count).filter(|other| *other != node) {
-                history.handle(Instant::ZERO, Input::Peer(boot(other), PeerState::Alive));
+                history.handle(Instant::ZERO, Input::Peer(instance_id(other), PeerState::Alive));
             }
             history.handle(Instant::ZERO, Input::Ready);
             Member { history, records: BTreeMap::new(), is_alive: true }
@@ -132,7 +133,7 @@ impl Net {
     /// Reports the state of `node` to the other nodes.
     pub(crate) fn announce(&mut self, node: usize, state: PeerState) {
         for other in (0..self.nodes.len()).filter(|other| *other != node) {
-            self.input(other, Input::Peer(boot(node), state));
+            self.input(other, Input::Peer(instance_id(node), state));
         }
     }
 

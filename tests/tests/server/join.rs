@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{Member, NodeId, Pace, State};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
-use pico_core::id::{AskId, Boot, ConnId, WorkerId};
+use pico_core::id::{AskId, ConnId, InstanceId, WorkerId};
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::note::{Gone, Missing, Note};
@@ -40,10 +40,10 @@ struct Rig {
 impl Rig {
     fn new(join: &[&str], abort: bool) -> Self {
         let now = Instant::from_nanos(1);
-        let gossip = gossip_settings("me", Boot(1), "10.0.0.1:8004".parse().unwrap());
+        let gossip = gossip_settings("me", InstanceId(1), "10.0.0.1:8004".parse().unwrap());
         let join = join.iter().map(|host| ((*host).to_owned(), 8004)).collect();
         let membership = Membership { gossip, join, abort };
-        let settings = Settings { boot: Boot(1), ..Settings::default() };
+        let settings = Settings { boot: InstanceId(1), ..Settings::default() };
         let mut config = NodeConfig::from(settings);
         config.membership = Some(membership);
         let node = ControlPlane::new(now, &config, &Seed::from_u64(1));
@@ -240,7 +240,7 @@ fn answer_as_stranger(rig: &mut Rig, conn: ConnId, peer: SocketAddr) {
     assert!(count > 0, "the node sends a sync request");
     rig.hear(Input::Sent { conn, count });
     let mut body = BytesMut::new();
-    Envelope { cluster: "another", from: Boot(77) }.put(&mut body);
+    Envelope { cluster: "another", from: InstanceId(77) }.put(&mut body);
     let head = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n", body.len());
     let mut bytes = BytesMut::from(head.as_bytes());
     bytes.extend_from_slice(&body);
@@ -250,10 +250,10 @@ fn answer_as_stranger(rig: &mut Rig, conn: ConnId, peer: SocketAddr) {
 #[test]
 fn restarted_peer_is_reported_as_restarted_and_not_as_left() {
     let mut rig = Rig::new(&[], false);
-    for boot in [5, 6] {
+    for instance in [5, 6] {
         let member = Member {
-            boot: Boot(boot),
-            generation: boot,
+            boot: InstanceId(instance),
+            generation: instance,
             incarnation: 0,
             state: State::Alive,
             addr: at("10.0.0.5"),
@@ -262,7 +262,7 @@ fn restarted_peer_is_reported_as_restarted_and_not_as_left() {
             notes: Vec::new(),
         };
         let mut bytes = BytesMut::new();
-        Envelope { cluster: "pico", from: Boot(boot) }.put(&mut bytes);
+        Envelope { cluster: "pico", from: InstanceId(instance) }.put(&mut bytes);
         GossipMessage::Member(member).put(&mut bytes);
         rig.hear(Input::Datagram { from: at("10.0.0.5"), bytes });
     }

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::words::{GET, POST, body, called, fields, status};
-use crate::server::kit::{Cluster, boot, data};
+use crate::server::kit::{Cluster, data, instance_id};
 use pico_core::Limits;
 use pico_core::host::{Fault, Port};
 use pico_core::note::{Note, Why};
@@ -24,7 +24,7 @@ fn node_that_refuses_connections_is_skipped_and_redialed_with_backoff() {
         c.respond(agent, stream, &[], true);
         assert_eq!(status(&mut c, client), 200, "the request fails over immediately");
     }
-    assert_eq!(c.nodes[0].lost, [boot(1)]);
+    assert_eq!(c.nodes[0].lost, [instance_id(1)]);
     assert_eq!(c.dials, 2, "each node is dialed once");
     // The backoff doubles from 1 s up to 8 s. The node dials again after each period.
     for span in [1, 2, 4, 8, 8] {
@@ -36,7 +36,7 @@ fn node_that_refuses_connections_is_skipped_and_redialed_with_backoff() {
         c.asks(40, GET);
         assert_eq!(c.dials, before + 1, "{span}");
     }
-    assert_eq!(c.nodes[0].lost, [boot(1); 6]);
+    assert_eq!(c.nodes[0].lost, [instance_id(1); 6]);
 }
 
 #[test]
@@ -180,7 +180,7 @@ fn calls_fail_over_after_a_dial_is_unanswered_for_one_second() {
         c.respond(agent, stream, &[], true);
     }
     assert_eq!([status(&mut c, first), status(&mut c, second)], [200, 200]);
-    assert_eq!(c.nodes[0].lost, [boot(1)]);
+    assert_eq!(c.nodes[0].lost, [instance_id(1)]);
     c.rest();
 }
 
@@ -198,7 +198,7 @@ fn timed_out_dial_is_retried_if_no_other_node_serves_the_endpoint() {
         c.respond(agent, stream, &[], true);
     }
     assert_eq!(clients.map(|client| status(&mut c, client)), [200, 200]);
-    assert_eq!(c.nodes[0].lost, [boot(1)], "the failed dial is still reported");
+    assert_eq!(c.nodes[0].lost, [instance_id(1)], "the failed dial is still reported");
     c.rest();
 }
 
@@ -266,7 +266,7 @@ fn link_loss_during_a_call_retries_a_get_but_fails_a_post() {
         let second = agents[usize::from(first == agents[0])];
         assert_eq!(c.idle(second), !again, "{request}");
         assert_eq!(status(&mut c, client), if again { 0 } else { 502 }, "{request}");
-        assert_eq!(c.nodes[0].lost, [c.agents[first].0].map(boot));
+        assert_eq!(c.nodes[0].lost, [c.agents[first].0].map(instance_id));
         if again {
             let (stream, _) = c.called(second);
             c.respond(second, stream, &[], true);
@@ -313,7 +313,7 @@ fn remote_agent_loss_fails_over_to_another_agent_on_that_node() {
     // A third node also has a route for the endpoint, but it is suspected of having failed.
     c.shut.insert(2);
     c.route(0, "a", 2);
-    c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
     let client = c.ask(0, 0, GET);
     let first = *agents.iter().find(|agent| !c.idle(**agent)).unwrap();
     let other = *agents.iter().find(|agent| **agent != first).unwrap();
@@ -359,7 +359,7 @@ fn call_that_races_with_a_failed_dial_is_retried_on_another_node() {
     let agent = c.agent(2, 0, "a");
     let (_, dialled) = c.waiting[0];
     // Mark the other node as suspect, so that the late call picks the node that is being dialed.
-    c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
     c.nodes[0].lose_while(dialled, late, POST.as_bytes());
     for _ in [first, (0, late)] {
         let (stream, _) = c.called(agent);
@@ -381,7 +381,7 @@ fn node_unreachable_from_one_worker_is_avoided_by_all_workers() {
         c.respond(agent, stream, &[], true);
         assert_eq!(status(&mut c, client), 200);
     }
-    assert_eq!(c.nodes[0].lost, [boot(1)], "only one worker reports the failure");
+    assert_eq!(c.nodes[0].lost, [instance_id(1)], "only one worker reports the failure");
     assert_eq!(c.dials, 3, "one failed dial, and one link per worker");
 }
 
@@ -394,7 +394,11 @@ fn silent_link_is_closed_after_two_heartbeats() {
     c.blocked.insert(0);
     c.pass(Limits::default().heartbeat * 2);
     assert_eq!(status(&mut c, client), 502);
-    assert_eq!(c.nodes[0].lost, [boot(1)], "the loss is reported before the close handshake ends");
+    assert_eq!(
+        c.nodes[0].lost,
+        [instance_id(1)],
+        "the loss is reported before the close handshake ends"
+    );
     c.pass(Limits::default().linger_timeout);
     assert!(c.links[0].iter().all(|(node, at)| c.nodes[*node].closed.contains(at)));
     c.rest();
@@ -407,10 +411,10 @@ fn node_with_an_unexpected_instance_id_receives_no_calls() {
     let agent = c.agent(2, 0, "a");
     // Make the peer table list a different instance ID for node 1's address.
     c.know(0, |peers| {
-        let old = peers.remove(&boot(1)).unwrap();
-        peers.insert(boot(8), old);
+        let old = peers.remove(&instance_id(1)).unwrap();
+        peers.insert(instance_id(8), old);
     });
-    c.route_to(0, "a", boot(8));
+    c.route_to(0, "a", instance_id(8));
     for _ in 0..20 {
         let client = c.ask(0, 0, POST);
         let (stream, _) = c.called(agent);
@@ -418,7 +422,7 @@ fn node_with_an_unexpected_instance_id_receives_no_calls() {
         assert_eq!(status(&mut c, client), 200);
     }
     assert_eq!(c.relayed(1), 0);
-    assert_eq!(c.nodes[0].lost, [boot(8)]);
+    assert_eq!(c.nodes[0].lost, [instance_id(8)]);
 }
 
 #[test]
@@ -428,7 +432,7 @@ fn link_is_closed_when_its_peer_is_removed_from_the_cluster() {
     let client = c.ask(0, 0, POST);
     let (stream, _) = c.called(agent);
     c.say(agent, stream, Word::Credit(2));
-    c.know(0, |peers| drop(peers.remove(&boot(1))));
+    c.know(0, |peers| drop(peers.remove(&instance_id(1))));
     assert_eq!(status(&mut c, client), 502);
     let words = c.heard(agent, stream);
     assert!(matches!(words.last(), Some(Word::Reset(_))), "{words:?}");
@@ -443,7 +447,7 @@ fn link_is_closed_when_its_peer_is_removed_from_the_cluster() {
 fn draining_node_finishes_forwarded_calls_and_gets_none_after_the_delay() {
     let mut c = Cluster::new(&[1, 2, 1]);
     let (leaving, staying) = (c.agent(1, 1, "a"), c.agent(2, 0, "a"));
-    c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
     let client = c.ask(0, 0, POST);
     let (stream, _) = c.called(leaving);
     c.nodes[1].drain();
@@ -470,13 +474,13 @@ fn draining_node_finishes_forwarded_calls_and_gets_none_after_the_delay() {
 fn node_that_announced_its_drain_on_a_link_is_avoided_without_retries() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let (leaving, staying) = (c.agent(1, 0, "a"), c.agent(2, 0, "a"));
-    c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
     c.ask(0, 0, POST);
     c.called(leaving);
     c.nodes[1].drain();
     c.pass(Settings::default().drain_delay);
     // Gossip has not yet reported that node 1 is leaving, so both nodes appear healthy.
-    c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Alive);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Alive);
     c.asks(20, POST);
     assert!(c.idle(leaving) && !c.idle(staying));
     let calls = c.nodes[0].workers[0].tally().calls;

@@ -2,12 +2,12 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::{Agent, At, Cluster, Rig, boot};
+use crate::server::kit::{Agent, At, Cluster, Rig, instance_id};
 use http::Method;
 use pico_core::Limits;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Port;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::note::{Note, Why};
 use pico_core::reason::Reason;
 use pico_core::server::Settings;
@@ -20,12 +20,12 @@ const WS: &str = "Host: n\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\
 
 const NODE: &str = "X-Pico-Node: 00000000000000ff\r\n";
 
-fn rig(own: Boot) -> Rig {
+fn rig(own: InstanceId) -> Rig {
     Rig::with(1, Settings { boot: own, ..Settings::default() })
 }
 
 /// Returns the response of a node with instance ID `own` to `request` on `port`.
-fn answer(own: Boot, port: Port, request: &str) -> String {
+fn answer(own: InstanceId, port: Port, request: &str) -> String {
     let mut rig = rig(own);
     let at = rig.accept(0, port);
     rig.receive(at, request.as_bytes());
@@ -35,7 +35,7 @@ fn answer(own: Boot, port: Port, request: &str) -> String {
 #[test]
 fn node_accepts_a_link_and_returns_its_instance_id() {
     let request = format!("GET /pico/v1/node HTTP/1.1\r\n{WS}{NODE}\r\n");
-    let text = answer(Boot(0xabc), Port::Gossip, &request);
+    let text = answer(InstanceId(0xabc), Port::Gossip, &request);
     let head = text.split_once("\r\n\r\n").map(|(head, _)| head.to_owned()).unwrap();
     assert!(head.starts_with("HTTP/1.1 101 "), "{head}");
     assert!(head.contains("x-pico-node: 0000000000000abc"), "{head}");
@@ -46,7 +46,7 @@ fn node_accepts_a_link_and_returns_its_instance_id() {
 fn invalid_link_handshakes_are_refused() {
     let get = |path: &str, fields: &str| format!("GET {path} HTTP/1.1\r\n{fields}\r\n");
     let node = "/pico/v1/node";
-    let named = |boot: &str| get(node, &format!("{WS}X-Pico-Node: {boot}\r\n"));
+    let named = |instance: &str| get(node, &format!("{WS}X-Pico-Node: {instance}\r\n"));
     let good = format!("{WS}{NODE}");
     let cases = [
         (Port::Gossip, get("/", &good), 404),
@@ -64,17 +64,17 @@ fn invalid_link_handshakes_are_refused() {
         (Port::Gossip, get(node, &good.replace("Connection: upgrade\r\n", "")), 426),
     ];
     for (port, request, status) in cases {
-        let text = answer(Boot(1), port, &request);
+        let text = answer(InstanceId(1), port, &request);
         assert!(text.starts_with(&format!("HTTP/1.1 {status} ")), "{request}{text}");
     }
-    let alone = answer(Boot(0), Port::Gossip, &get(node, &good));
+    let alone = answer(InstanceId(0), Port::Gossip, &get(node, &good));
     assert!(alone.starts_with("HTTP/1.1 404 "), "{alone}");
 }
 
 #[test]
 fn draining_node_accepts_links_until_the_drain_delay_ends() {
     let request = format!("GET /pico/v1/node HTTP/1.1\r\n{WS}{NODE}\r\n");
-    let mut rig = rig(Boot(1));
+    let mut rig = rig(InstanceId(1));
     let mut agent = Agent::online(&mut rig, 0, "a");
     rig.ask(0, "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n");
     agent.called(&mut rig);
@@ -138,19 +138,19 @@ fn link_handshake_request_has_the_path_instance_id_and_subprotocol() {
 
 #[test]
 fn wrong_instance_id_or_refused_handshake_closes_the_link_and_fails_the_call() {
-    let boots = [
+    let instances = [
         "",
         "X-Pico-Node: 0000000000000009\r\n",
         "X-Pico-Node: 0000000000000002\r\nX-Pico-Node: 0000000000000002\r\n",
         "X-Pico-Node: 2\r\n",
     ];
-    for named in boots {
+    for named in instances {
         let (mut c, client, at, asked) = dialing();
         c.nodes[0].receive(at, format!("{}{named}\r\n", agreed(&asked)).as_bytes());
         let text = c.text(client);
         assert!(text.contains("\"no_upstream\""), "{named}: {text}");
         assert!(c.nodes[0].closed.contains(&at) && c.nodes[0].text(at).is_empty(), "{named}");
-        assert_eq!(c.nodes[0].lost, [boot(1)]);
+        assert_eq!(c.nodes[0].lost, [instance_id(1)]);
         c.rest();
     }
     let refusals =
@@ -171,7 +171,7 @@ fn wrong_instance_id_or_refused_handshake_closes_the_link_and_fails_the_call() {
 #[test]
 fn flood_of_clients_and_links_leaves_connection_slots_for_links_and_agents() {
     let limits = Limits { connections: 64, ..Limits::default() }.into();
-    let mut rig = Rig::with(1, Settings { boot: boot(1), limits, ..Settings::default() });
+    let mut rig = Rig::with(1, Settings { boot: instance_id(1), limits, ..Settings::default() });
     let _agent = Agent::online(&mut rig, 0, "a");
     let mut come = |port, request: &str| {
         let at = rig.accept(0, port);
@@ -194,7 +194,7 @@ fn flood_of_clients_and_links_leaves_connection_slots_for_links_and_agents() {
 #[test]
 fn client_gets_503_overloaded_when_the_peer_node_is_full() {
     let limits = Limits { connections: 0, ..Limits::default() }.into();
-    let mut full = Rig::with(1, Settings { boot: boot(1), limits, ..Settings::default() });
+    let mut full = Rig::with(1, Settings { boot: instance_id(1), limits, ..Settings::default() });
     let (mut c, client, at, asked) = dialing();
     let there = full.accept(0, Port::Gossip);
     full.receive(there, asked.as_bytes());
@@ -213,7 +213,7 @@ fn link_times_out_if_the_peer_is_silent_after_the_upgrade() {
     assert!(!c.nodes[0].closed.contains(&at));
     c.pass(Limits::default().link_timeout);
     assert!(c.nodes[0].closed.contains(&at));
-    assert_eq!(c.nodes[0].lost, [boot(1)]);
+    assert_eq!(c.nodes[0].lost, [instance_id(1)]);
     let (again, asked) = dialing_again(&mut c);
     c.nodes[0].receive(again, format!("{}{named}", agreed(&asked)).as_bytes());
     assert_eq!(c.text(client), "");

@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::words::{GET, POST, body, called, credit, fields, status, xs};
-use crate::server::kit::{Agent, Cluster, Rig, boot, data};
+use crate::server::kit::{Agent, Cluster, Rig, data, instance_id};
 use http::StatusCode;
 use pico_core::head::ResponseHead;
 use pico_core::routing::PeerHealth;
@@ -223,10 +223,10 @@ fn suspect_or_leaving_node_is_used_only_as_a_last_resort() {
     for standing in [PeerHealth::Suspect, PeerHealth::Leaving] {
         let mut c = Cluster::new(&[1, 1, 1]);
         let (ill, well) = (c.agent(1, 0, "a"), c.agent(2, 0, "a"));
-        c.know(0, |peers| peers.get_mut(&boot(1)).unwrap().standing = standing);
+        c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().standing = standing);
         c.asks(20, GET);
         assert!(c.idle(ill) && !c.idle(well));
-        c.know(0, |peers| drop(peers.remove(&boot(2))));
+        c.know(0, |peers| drop(peers.remove(&instance_id(2))));
         c.ask(0, 0, GET);
         assert!(!c.idle(ill));
     }
@@ -301,9 +301,9 @@ fn slow_service_applies_backpressure_across_a_link() {
 
 #[test]
 fn call_with_a_bad_endpoint_is_reset_and_the_link_stays_open() {
-    let mut rig = Rig::with(1, Settings { boot: boot(0), ..Settings::default() });
+    let mut rig = Rig::with(1, Settings { boot: instance_id(0), ..Settings::default() });
     let mut agent = Agent::online(&mut rig, 0, "a");
-    let mut node = Agent::link(&mut rig, 0, boot(1));
+    let mut node = Agent::link(&mut rig, 0, instance_id(1));
     let bad: [(&[(&str, &str)], Reason); 4] = [
         (&[], Reason::MissingEndpoint),
         (&[("x-pico-endpoint", "a"), ("x-pico-endpoint", "a")], Reason::InvalidEndpoint),

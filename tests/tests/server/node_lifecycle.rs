@@ -3,7 +3,7 @@
 use crate::server::kit::gossip_settings;
 use core::time::Duration;
 use pico_core::host::{Action, Input};
-use pico_core::id::{Boot, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::server::ToNode;
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::note::{Gone, Note};
@@ -46,9 +46,9 @@ fn node_emits_no_actions_after_shutdown() {
 
 #[test]
 fn tick_leaves_no_expired_deadline() {
-    let gossip = gossip_settings("one", Boot(1), ([10, 0, 0, 1], 8004).into());
+    let gossip = gossip_settings("one", InstanceId(1), ([10, 0, 0, 1], 8004).into());
     let join = vec![("nodes.test".to_owned(), 8004)];
-    let settings = Settings { boot: Boot(1), ..Settings::default() };
+    let settings = Settings { boot: InstanceId(1), ..Settings::default() };
     let membership = Membership { gossip, join, abort: false };
     let mut now = Instant::ZERO;
     let mut config = NodeConfig::from(settings);

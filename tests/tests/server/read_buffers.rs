@@ -2,7 +2,7 @@
 //! allocated.
 
 use crate::server::kit::words::{GET, fields};
-use crate::server::kit::{Agent, Rig, boot, data};
+use crate::server::kit::{Agent, Rig, data, instance_id};
 use bytes::BytesMut;
 use http::Method;
 use pico_core::head::RequestHead;
@@ -53,9 +53,9 @@ fn response_queued_for_another_worker_releases_the_read_buffer() {
 #[test]
 fn queued_body_of_a_relayed_request_releases_the_read_buffer() {
     for has_credit in [false, true] {
-        let mut rig = Rig::among(2, Settings { boot: boot(0), ..Settings::default() });
+        let mut rig = Rig::among(2, Settings { boot: instance_id(0), ..Settings::default() });
         Agent::online(&mut rig, 1, "a");
-        let mut link = Agent::link(&mut rig, 0, boot(1));
+        let mut link = Agent::link(&mut rig, 0, instance_id(1));
         rig.deaf.extend((!has_credit).then_some(1));
         let head = RequestHead::new(Method::POST, b"/", fields(&[("x-pico-endpoint", "a")]));
         let stream = link.tunnel.next_stream();

@@ -1,7 +1,7 @@
 //! The state machine for replicated records (`spec/records.md`).
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::internal::records::{
     Action, Input, KEY_MAX, Kind, Machine, NEVER, Options, Page, Record, Request, Summary,
     VALUE_MAX, WriteError,
@@ -28,14 +28,14 @@ struct Net {
     transferred: usize,
 }
 
-fn boot(node: usize) -> Boot {
-    Boot(node as u64 + 1)
+fn instance_id(node: usize) -> InstanceId {
+    InstanceId(node as u64 + 1)
 }
 
 impl Net {
     fn new(count: usize, configure: impl Fn(&mut Options)) -> Self {
         let node = |node| {
-            let mut options = Options::new(boot(node));
+            let mut options = Options::new(instance_id(node));
             configure(&mut options);
             Machine::new(options)
         };
@@ -61,7 +61,7 @@ impl Net {
 
     fn deliver_summary(&mut self, from: usize, to: usize) {
         if let Some(summary) = self.summaries.remove(&(from, to)) {
-            self.nodes[to].handle(self.now, Input::Advertised(boot(from), summary));
+            self.nodes[to].handle(self.now, Input::Advertised(instance_id(from), summary));
         }
     }
 
@@ -228,7 +228,7 @@ fn records_that_did_not_fit_are_pulled_again() {
 
 #[test]
 fn oversized_keys_and_values_are_rejected() {
-    let mut node = Machine::new(Options::new(boot(0)));
+    let mut node = Machine::new(Options::new(instance_id(0)));
     for (key, value) in [(0, 0), (KEY_MAX + 1, 0), (1, VALUE_MAX + 1)] {
         assert_eq!(node.put(KIND, &vec![0; key], &vec![0; value], NEVER), Err(WriteError::Size));
     }
@@ -256,7 +256,7 @@ fn storage_actions(node: &mut Machine) -> Vec<Action> {
 
 #[test]
 fn a_failed_write_is_reported_and_retried_with_all_records() {
-    let mut node = Machine::new(Options::new(boot(0)));
+    let mut node = Machine::new(Options::new(instance_id(0)));
     node.enable_storage();
     let old = Record { kind: KIND, key: [0].into(), version: 1, expires: NEVER, value: None };
     node.handle(Instant::ZERO, Input::Restore(vec![old]));
@@ -276,7 +276,7 @@ fn a_failed_write_is_reported_and_retried_with_all_records() {
 
 #[test]
 fn storage_is_compacted_when_most_of_it_is_obsolete() {
-    let mut node = Machine::new(Options::new(boot(0)));
+    let mut node = Machine::new(Options::new(instance_id(0)));
     node.enable_storage();
     let mut compactions = 0;
     for _ in 0..100 {

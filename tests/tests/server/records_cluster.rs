@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::gossip;
 use pico_core::host::{Action, Fault, Host as _, Input, Port};
-use pico_core::id::{Boot, ConnId, WorkerId};
+use pico_core::id::{ConnId, InstanceId, WorkerId};
 use pico_core::internal::admin::Response;
 use pico_core::internal::records::{Kind, Record, Request};
 use pico_core::internal::revocations::Index;
@@ -52,7 +52,7 @@ fn addr(node: u16) -> SocketAddr {
 }
 
 fn gossip_settings(node: u16) -> gossip::Settings {
-    crate::server::kit::gossip_settings(&format!("n{node}"), Boot(node.into()), addr(node))
+    crate::server::kit::gossip_settings(&format!("n{node}"), InstanceId(node.into()), addr(node))
 }
 
 fn revocation(name: &str) -> Revocation {
@@ -203,7 +203,7 @@ impl Net {
 
     /// Returns the revocations that the old node has received from `node`.
     fn seen_by_old(&self, node: u16) -> Vec<Revocation> {
-        let directory = self.old.as_ref().unwrap().directory(Boot(node.into())).unwrap();
+        let directory = self.old.as_ref().unwrap().directory(InstanceId(node.into())).unwrap();
         directory.iter().filter_map(|(entry, _)| Revocation::read(entry)).collect()
     }
 }

@@ -5,7 +5,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::words::{GET, POST, called, status};
-use crate::server::kit::{Agent, At, Cluster, Rig, boot, data};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::id::WorkerId;
@@ -37,7 +37,7 @@ fn cluster() -> (Cluster, usize) {
 /// Like `cluster`, but `node` uses the settings `other`.
 fn cluster_with(node: usize, other: &Settings) -> (Cluster, usize) {
     let of = |at| if at == node { other.clone() } else { settings() };
-    let rig = |at| Rig::with(2, Settings { boot: boot(at), ..of(at) });
+    let rig = |at| Rig::with(2, Settings { boot: instance_id(at), ..of(at) });
     let mut c = Cluster::of((0..3).map(rig).collect());
     let tunnel = c.agent(1, 1, "a");
     (c, tunnel)
@@ -133,7 +133,7 @@ fn shortcut_is_offered_once_per_period_above_the_request_threshold() {
     let (mut c, tunnel) = cluster();
     for (calls, offers) in [(2, 0), (2, 0), (3, 1), (9, 2)] {
         (0..calls).for_each(|_| serves(&mut c, tunnel));
-        assert_eq!(c.agents[tunnel].1.offers, vec![(boot(0), true); offers]);
+        assert_eq!(c.agents[tunnel].1.offers, vec![(instance_id(0), true); offers]);
         c.pass(Duration::from_secs(10));
     }
 }
@@ -170,7 +170,7 @@ fn calls_use_a_shortcut_until_it_drains_and_none_fail() {
         // The link to the owning node must be preferred to another node that is suspected of having
         // failed.
         c.agent(2, 0, "a");
-        c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+        c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
         let before = c.ask(0, 0, POST);
         // The control plane misses the shortcut's drain, so the workers keep selecting the
         // shortcut.
@@ -237,7 +237,7 @@ fn shortcut_is_bypassed_for_ntlm_and_when_the_owning_node_is_leaving() {
     shortcut(&mut c, 0);
     let client = c.ask(0, 0, &GET.replace("Host:", "Authorization: NTLM abcd\r\nHost:"));
     answers(&mut c, tunnel, client);
-    c.know(0, |peers| peers.get_mut(&boot(1)).unwrap().standing = PeerHealth::Leaving);
+    c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().standing = PeerHealth::Leaving);
     serves(&mut c, tunnel);
 }
 
@@ -318,7 +318,7 @@ fn shortcut_loss_retries_a_get_over_the_link_but_fails_a_post() {
         shortcut(&mut c, 1);
         let (get, post) = (c.ask(0, 0, GET), c.ask(0, 0, POST));
         c.agent(2, 0, "a");
-        c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+        c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect);
         if silently {
             c.blocked.insert(0);
         } else {
@@ -356,7 +356,9 @@ fn retry_after_shortcut_loss_waits_for_a_route_update_before_using_the_owning_no
         c.route_with(0, "a", 1, weight);
         if beside_a_suspect {
             c.agent(2, 0, "a");
-            c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Suspect);
+            c.know(0, |peers| {
+                peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Suspect
+            });
         }
         c.nodes[0].deaf.insert(2);
         c.cut(0);
@@ -373,10 +375,10 @@ fn calls_fail_over_to_a_leaving_node_when_the_splicing_node_dies() {
     shortcut(&mut c, 1);
     c.asks(20, GET);
     let other = c.agent(2, 0, "a");
-    c.know(0, |peers| peers.get_mut(&boot(2)).unwrap().standing = PeerHealth::Leaving);
+    c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Leaving);
     c.nodes[0].deaf.insert(2);
     c.kill(1);
-    c.know(0, |peers| peers.get_mut(&boot(1)).unwrap().standing = PeerHealth::Suspect);
+    c.know(0, |peers| peers.get_mut(&instance_id(1)).unwrap().standing = PeerHealth::Suspect);
     end_waits(&mut c);
     assert_eq!(c.agents[other].1.called.len(), 20);
 }
@@ -430,9 +432,9 @@ fn spliced_shortcut_closes_when_the_owning_node_is_declared_dead_but_not_the_ent
     let client = c.ask(0, 0, GET);
     let other = c.agent(2, 0, "a");
     c.blocked.insert(0);
-    c.know(0, |peers| drop(peers.remove(&boot(1))));
+    c.know(0, |peers| drop(peers.remove(&instance_id(1))));
     answers(&mut c, other, client);
-    c.know(1, |peers| drop(peers.remove(&boot(0))));
+    c.know(1, |peers| drop(peers.remove(&instance_id(0))));
     assert_eq!(splices(&c), 1, "the entry node may only have stalled");
 }
 
@@ -518,7 +520,7 @@ fn agent_is_asked_to_close_a_spliced_shortcut_whose_keys_are_expiring() {
     let (worker, conn) = handshake(&mut c, 1, Port::Upstream, SPLICE, "");
     c.nodes[1].input(worker, Input::Expiring { conn });
     c.settle();
-    assert_eq!(c.agents[tunnel].1.offers, [(boot(0), false)]);
+    assert_eq!(c.agents[tunnel].1.offers, [(instance_id(0), false)]);
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use crate::server::kit::words::{POST, status};
 use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::host::{Host as _, Port};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::server::Settings;
 use std::time::Duration;
 
@@ -64,9 +64,9 @@ fn unresponsive_tunnel_is_used_if_no_other_upstream_is_reachable() {
 
 #[test]
 fn min_rtt_is_reported_for_tunnels_and_links_but_not_clients() {
-    let mut rig = Rig::with(1, Settings { boot: Boot(1), ..Settings::default() });
+    let mut rig = Rig::with(1, Settings { boot: InstanceId(1), ..Settings::default() });
     let mut agent = Agent::online(&mut rig, 0, "web");
-    let (link, client) = (Agent::link(&mut rig, 0, Boot(7)), rig.accept(0, Port::Proxy));
+    let (link, client) = (Agent::link(&mut rig, 0, InstanceId(7)), rig.accept(0, Port::Proxy));
     // The agent answers the next ping after one second, which must not raise the minimum RTT.
     rig.pass(Duration::from_secs(10));
     rig.pass(Duration::from_secs(1));

@@ -4,7 +4,7 @@
 
 use crate::server::kit::{Agent, Rig, data};
 use pico_core::host::Port;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::note::Note;
 use pico_core::rpc::Word;
 use pico_core::server::Settings;
@@ -19,7 +19,7 @@ fn rig(workers: u16) -> Rig {
     let write = Some(pico_shell::admin::write as pico_core::server::status::Write);
     Rig::with(
         workers,
-        Settings { write, node_id: "n1".into(), boot: Boot(1), ..Settings::default() },
+        Settings { write, node_id: "n1".into(), boot: InstanceId(1), ..Settings::default() },
     )
 }
 

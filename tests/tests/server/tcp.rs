@@ -7,7 +7,7 @@ mod resumption;
 mod udp;
 
 use crate::server::kit::words::{GET, body, credit, fields};
-use crate::server::kit::{Agent, At, Cluster, Rig, boot, data};
+use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
 use http::{Method, StatusCode};
 use pico_core::Reason;
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
@@ -376,13 +376,13 @@ fn a_connection_fails_over_to_another_node_until_it_is_established() {
 
 #[test]
 fn http_and_tcp_requests_reach_only_agents_of_their_protocol() {
-    let (mut rig, mut tcp) = online(Settings { boot: boot(0), ..Settings::default() });
+    let (mut rig, mut tcp) = online(Settings { boot: instance_id(0), ..Settings::default() });
     let client = rig.ask(0, GET);
     let text = rig.text(client);
     assert!(text.starts_with("HTTP/1.1 501") && text.contains("serves TCP"), "{text}");
     let client = rig.ask(0, &GET.replace(": a", ": ~tcp~a"));
     assert!(rig.text(client).contains("invalid_endpoint"));
-    let mut old_node = Agent::link(&mut rig, 0, boot(1));
+    let mut old_node = Agent::link(&mut rig, 0, instance_id(1));
     let stream = old_node.call(&mut rig, &[("x-pico-endpoint", "~tcp~a")]);
     let refused = Word::Reset(Reset { reason: Reason::NotImplemented, started: false });
     assert!(old_node.heard(&mut rig, stream).contains(&refused));

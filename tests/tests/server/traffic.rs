@@ -468,8 +468,8 @@ fn ask_cluster(net: &mut Net, other: &mut Rig, path: &str) -> (Value, Duration) 
             other.receive(at, request);
             longest = longest.max(clock.now() - std::mem::replace(&mut since, clock.now()));
             // The node ignores a part with another instance ID than the peer's.
-            let boot = |node| format!(r#"{{"boot":{},"#, settings(node).boot.0);
-            other.text(at).replacen(&boot(1), &boot(peer), 1).into()
+            let instance = |node| format!(r#"{{"boot":{},"#, settings(node).boot.0);
+            other.text(at).replacen(&instance(1), &instance(peer), 1).into()
         });
         longest = longest.max(clock.now() - since);
     }

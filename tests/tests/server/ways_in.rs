@@ -10,7 +10,7 @@ use pico_core::auth::{EndpointPattern, Grant, RevokedName};
 use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::internal::rules::NetworkSet;
 use pico_core::node::NodeConfig;
 use pico_core::quotas::Quota;
@@ -81,7 +81,7 @@ impl Guarded {
     fn new(guard: &str, way: &str) -> Self {
         let mut grant = None;
         let mut config = NodeConfig::minimal();
-        config.instance_id = Boot(1);
+        config.instance_id = InstanceId(1);
         config.agents_on_proxy_port = true;
         config.tenant_api = true;
         let all = EndpointPattern::parse("*").unwrap();

@@ -1,7 +1,7 @@
 //! The rules of the webhook (`spec/webhook.md`).
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::history_kit::{Net, START_MS, agent, boot, id};
+use crate::server::history_kit::{Net, START_MS, agent, id, instance_id};
 use pico_core::Wall;
 use pico_core::auth::EndpointPattern;
 use pico_core::event::Event;
@@ -191,7 +191,7 @@ fn link(net: &mut Net, node: usize, is_linked: bool) {
     net.isolated = (!is_linked).then_some(node).into_iter().collect();
     net.announce(node, state);
     for other in (0..3).filter(|other| *other != node) {
-        net.input(node, Input::Peer(boot(other), state));
+        net.input(node, Input::Peer(instance_id(other), state));
     }
     net.input(node, Input::Online(id("web"), is_linked));
 }

@@ -5,7 +5,7 @@ use super::receipt::{Ended, Removed};
 use pico_core::auth;
 use pico_core::event::AgentState;
 use pico_core::gossip::{Counts, Lag};
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 use pico_core::internal::status::{
     EndpointDetail, EndpointEntry, NodeEntry, StatusReport, TargetEntry, TunnelEntry,
 };
@@ -81,7 +81,7 @@ object! {
     /// One node in the list of cluster members.
     Node from row: &NodeEntry {
         id: String = row.id.clone(),
-        boot: String = hex(row.boot),
+        boot: String = hex(row.instance),
         state: String = row.state.name().into(),
         address: Option<String> = row.addr.map(|addr| addr.to_string()),
         version: Option<String> = row.version.clone(),
@@ -291,8 +291,8 @@ const fn health(health: PeerHealth) -> &'static str {
 }
 
 /// Formats a node's instance ID as 16 hexadecimal digits.
-fn hex(boot: Boot) -> String {
-    format!("{:016x}", boot.0)
+fn hex(instance: InstanceId) -> String {
+    format!("{:016x}", instance.0)
 }
 
 /// Converts a duration to milliseconds, rounded to the nearest microsecond.

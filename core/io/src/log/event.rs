@@ -265,7 +265,7 @@ fn place(place: Place, node: Option<&str>) -> String {
     match (place, node) {
         (Place::Tunnel { worker, conn }, _) => format!("tunnel {}-{}", worker.0, conn.number()),
         (Place::Node(_), Some(name)) => format!("node {name}"),
-        (Place::Node(boot), None) => format!("node {:016x}", boot.0),
+        (Place::Node(instance), None) => format!("node {:016x}", instance.0),
     }
 }
 

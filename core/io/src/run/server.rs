@@ -23,7 +23,7 @@ use pico_core::Seed;
 use pico_core::event::Event;
 use pico_core::gossip::{self, NodeId};
 use pico_core::host::{Address, Port};
-use pico_core::id::{Boot, WorkerId};
+use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::history::{self, Delivery};
 use pico_core::internal::records::Record;
 use pico_core::internal::server::{ToNode, ToVerifier};
@@ -131,12 +131,12 @@ impl Plan {
         let clock = Clock::start();
         let seed = process::seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
-        let boot = Boot(seed.fork("boot").roll().long().max(1));
-        server.node.boot = boot;
+        let instance = InstanceId(seed.fork("boot").roll().long().max(1));
+        server.node.boot = instance;
         server.restrict_hosts();
         server.node.about.started_ms = Clock::milliseconds_since_1970();
         if !server.named {
-            server.node.node_id = format!("pico-{:08x}", boot.0 >> 32);
+            server.node.node_id = format!("pico-{:08x}", instance.0 >> 32);
         }
         let membership = membership(&server, gossip.0.local_addr()?)?;
         let state = server.state_dir.as_deref().map(StateDir::open).transpose();

@@ -4,7 +4,7 @@ use crate::access::endpoints::PathPattern;
 use crate::access::private_link::PrivateLink;
 use crate::agent::io::{Io, Timer};
 use crate::agent::listeners::{Listener, ListenerKey};
-use crate::basics::id::{Boot, ConnId};
+use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::event::ListenerAccess;
@@ -17,7 +17,7 @@ pub(super) struct AccessView {
     public_paths: Vec<String>,
     tunnels: Vec<Tunnel>,
     /// The nodes of closed tunnels, which gossip may still list.
-    former: Vec<Boot>,
+    former: Vec<InstanceId>,
     reported: Option<ListenerAccess>,
     link: Option<Box<LinkReport>>,
     /// Whether a reload has replaced the listener, whose restrictions are then out of date.
@@ -36,7 +36,7 @@ struct LinkReport {
 #[derive(Debug)]
 struct Tunnel {
     conn: ConnId,
-    node: Option<Boot>,
+    node: Option<InstanceId>,
     /// Whether the node sends reports.
     is_supported: bool,
     report: Option<AccessReport>,
@@ -63,7 +63,7 @@ impl AccessView {
         }
     }
 
-    pub(super) fn open(&mut self, conn: ConnId, node: Option<Boot>, is_supported: bool) {
+    pub(super) fn open(&mut self, conn: ConnId, node: Option<InstanceId>, is_supported: bool) {
         self.tunnels.reserve_exact(1);
         self.tunnels.push(Tunnel { conn, node, is_supported, report: None });
     }
@@ -104,7 +104,7 @@ impl AccessView {
         {
             restrictions = Vec::from([Restriction::Blocked]);
         }
-        let is_own = |node: &Boot| {
+        let is_own = |node: &InstanceId| {
             self.former.contains(node) || self.tunnels.iter().any(|it| it.node == Some(*node))
         };
         let is_shared = |it: &&AccessReport| it.shared || is_alone && !it.nodes.iter().all(is_own);

@@ -346,20 +346,20 @@ impl Tunnels {
         {
             self.dials.record_backlog(io.now(), to);
         }
-        let boot = self.uplinks.get(conn).and_then(|uplink| uplink.boot);
-        let taken = self.group(at).has_tunnel_to(&self.uplinks, at, boot);
+        let instance = self.uplinks.get(conn).and_then(|uplink| uplink.instance);
+        let taken = self.group(at).has_tunnel_to(&self.uplinks, at, instance);
         if taken && !self.get(at).extra {
             self.uplinks.remove(io, conn);
             let failure = Failure { wrong_node: true, ..Why::Reason(Reason::Closed).into() };
             return self.on_dial_failed(io, at, conn, failure);
         }
-        if boot.is_some() && !taken {
+        if instance.is_some() && !taken {
             // If a second tunnel meant for the same node reached a new node instead, keep it as a
             // regular tunnel.
             self.get_mut(at).extra = false;
         }
         if self.report_access {
-            self.group_mut(at).access.open(conn, boot, answer.get(REPORTS).is_some());
+            self.group_mut(at).access.open(conn, instance, answer.get(REPORTS).is_some());
         }
         self.uplinks.open(io, conn);
     }
@@ -367,7 +367,7 @@ impl Tunnels {
     /// Closes a connection to a node that cannot log users in. In a cluster, the next attempt may
     /// reach a node that can.
     fn on_login_unsupported(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
-        let is_cluster = self.uplinks.get(conn).is_some_and(|uplink| uplink.boot.is_some());
+        let is_cluster = self.uplinks.get(conn).is_some_and(|uplink| uplink.instance.is_some());
         self.uplinks.remove(io, conn);
         let left = &mut self.group_mut(at).unsupported_left;
         if left.is_some_and(|left| left == 0 || !is_cluster) {

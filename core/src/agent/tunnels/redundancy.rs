@@ -15,7 +15,7 @@ use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::agent::options::TcpOptions;
 use crate::agent::uplinks::Uplinks;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::note::Note;
@@ -149,10 +149,15 @@ impl Group {
     /// Returns `true` if another registration of the same listener has a tunnel to this node
     /// instance. Nodes that send no instance ID count as a single node, unless they report a
     /// cluster of several.
-    pub(super) fn has_tunnel_to(&self, uplinks: &Uplinks, at: Slot, node: Option<Boot>) -> bool {
+    pub(super) fn has_tunnel_to(
+        &self,
+        uplinks: &Uplinks,
+        at: Slot,
+        node: Option<InstanceId>,
+    ) -> bool {
         let alone = self.others(at).all(|other| other.nodes < 2);
         self.others(at).filter_map(Registration::conn).any(|conn| {
-            uplinks.get(conn).is_some_and(|uplink| uplink.boot == node)
+            uplinks.get(conn).is_some_and(|uplink| uplink.instance == node)
                 && (node.is_some() || alone && uplinks.tunnel(conn).is_some())
         })
     }

@@ -141,7 +141,7 @@ impl Tunnels {
             || !registration.old.contains(&conn)
             || !uplink.receives_calls()
             || registration.conn().is_some_and(|new| self.uplinks.tunnel(new).is_some())
-            || group.has_tunnel_to(&self.uplinks, at, uplink.boot)
+            || group.has_tunnel_to(&self.uplinks, at, uplink.instance)
         {
             return false;
         }

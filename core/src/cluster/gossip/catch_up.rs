@@ -9,7 +9,7 @@ use super::consult::SyncPurpose;
 use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine};
 use super::wire::{Message, Messages};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
@@ -21,7 +21,7 @@ pub(super) enum Stage {
     /// The node is searching for a member that has finished its own initial sync.
     Searching(Searching),
     /// The node is waiting for its replica of each endpoint log to reach the given sequence number.
-    CatchingUp(SortedMap<Boot, u64>),
+    CatchingUp(SortedMap<InstanceId, u64>),
     Ready,
 }
 
@@ -34,12 +34,12 @@ pub(super) struct Searching {
     open: usize,
     /// The nodes that were already sent a join request. They are skipped until the periodic retry
     /// clears this set.
-    tried: SortedSet<Boot>,
+    tried: SortedSet<InstanceId>,
     /// The nodes that responded to a join request but have not finished their own initial sync.
-    joining: SortedSet<Boot>,
+    joining: SortedSet<InstanceId>,
     /// The highest sequence number of each endpoint log that nodes in their own initial sync have
     /// reported. These become the sync targets if no ready node is found.
-    goals: SortedMap<Boot, u64>,
+    goals: SortedMap<InstanceId, u64>,
 }
 
 impl Default for Stage {
@@ -53,19 +53,19 @@ impl Machine {
     /// request is in flight or that node was already tried.
     pub(super) fn join_through(&mut self, from: Source) {
         let Stage::Searching(search) = &self.join.stage else { return };
-        if search.open == 0 && !search.tried.contains(&from.boot) {
-            self.send_join(from.boot);
+        if search.open == 0 && !search.tried.contains(&from.instance) {
+            self.send_join(from.instance);
         }
     }
 
-    fn send_join(&mut self, boot: Boot) {
-        if self.members.get(boot).is_none() {
+    fn send_join(&mut self, instance: InstanceId) {
+        if self.members.get(instance).is_none() {
             return;
         }
-        let asked = self.sync_heads(boot, SyncPurpose::Join).is_some();
+        let asked = self.sync_heads(instance, SyncPurpose::Join).is_some();
         let Stage::Searching(search) = &mut self.join.stage else { return };
         search.since.get_or_insert(self.clock.now());
-        search.tried.insert(boot);
+        search.tried.insert(instance);
         search.open += usize::from(asked);
     }
 
@@ -77,8 +77,8 @@ impl Machine {
             return false;
         }
         let fit = |known: &super::members::Known| !search.tried.contains(&known.member.boot);
-        let Some(boot) = self.members.sample(&mut self.rng, 1, fit).pop() else { return false };
-        self.send_join(boot);
+        let Some(instance) = self.members.sample(&mut self.rng, 1, fit).pop() else { return false };
+        self.send_join(instance);
         true
     }
 
@@ -110,7 +110,7 @@ impl Machine {
 
     /// Handles the response to a join request. The response lists the last sequence number of each
     /// endpoint log, which this node must reach to finish its initial sync.
-    pub(super) fn handle_join_response(&mut self, from: Boot, messages: Messages<'_>) {
+    pub(super) fn handle_join_response(&mut self, from: InstanceId, messages: Messages<'_>) {
         let Stage::Searching(search) = &mut self.join.stage else { return };
         search.open = search.open.saturating_sub(1);
         let (mut goals, mut joining) = (SortedMap::new(), false);
@@ -126,8 +126,8 @@ impl Machine {
             return self.check_ready();
         }
         search.joining.insert(from);
-        for (boot, goal) in goals {
-            let held = search.goals.entry(boot).or_default();
+        for (instance, goal) in goals {
+            let held = search.goals.entry(instance).or_default();
             *held = goal.max(*held);
         }
         if !self.try_next_member() {
@@ -172,7 +172,7 @@ impl Machine {
         let now = self.now();
         let Stage::Searching(search) = &mut self.join.stage else { return false };
         let live = &self.members.live;
-        let asked = live.iter().filter(|boot| search.joining.contains(boot)).count();
+        let asked = live.iter().filter(|instance| search.joining.contains(instance)).count();
         let enough = asked > 0 && asked >= live.len().min(TRIED_MAX);
         let long = search.since.is_some_and(|since| since + COLD_START_WAIT <= now);
         if !enough || !long {
@@ -187,9 +187,9 @@ impl Machine {
     /// sequence number that the initial sync requires.
     pub(super) fn check_ready(&mut self) {
         let Stage::CatchingUp(goals) = &self.join.stage else { return };
-        let behind = |(boot, goal): (&Boot, &u64)| {
-            self.members.is_live(*boot)
-                && self.replicas.head(*boot).is_some_and(|head| head < *goal)
+        let behind = |(instance, goal): (&InstanceId, &u64)| {
+            self.members.is_live(*instance)
+                && self.replicas.head(*instance).is_some_and(|head| head < *goal)
         };
         if !goals.iter().any(behind) {
             self.ready(true);

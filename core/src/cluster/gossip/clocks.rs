@@ -2,7 +2,7 @@
 
 use super::machine::Machine;
 use super::member::Member;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use core::time::Duration;
@@ -23,7 +23,7 @@ impl Machine {
 
     /// Stores the time in a member's reply to a request that was sent at `asked`. A slow reply is
     /// ignored, as in Cristian's algorithm, because its delay would look like a late clock.
-    pub(super) fn record_clock(&mut self, from: Boot, asked: Instant, wall: Wall) {
+    pub(super) fn record_clock(&mut self, from: InstanceId, asked: Instant, wall: Wall) {
         let at = self.now();
         if at.since(asked) <= ROUND_TRIP_MAX
             && let Some(known) = self.members.get_mut(from)

@@ -6,7 +6,7 @@ use super::machine::{Key, Machine};
 use super::member::State;
 use super::spread::HEADS_PER_MESSAGE;
 use super::wire::{Head, Message, Scope, Standing};
-use crate::basics::id::{AskId, Boot};
+use crate::basics::id::{AskId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 
@@ -15,16 +15,16 @@ impl Machine {
     /// Schedules nothing if no other node is live.
     pub(super) fn compare(&mut self) {
         self.full_scans = 0;
-        let Some(boot) = self.members.sample(&mut self.rng, 1, |_| true).pop() else { return };
+        let Some(instance) = self.members.sample(&mut self.rng, 1, |_| true).pop() else { return };
         self.after(Key::Compare, self.settings.pace.compare);
-        let Some(known) = self.members.get(boot) else { return };
+        let Some(known) = self.members.get(instance) else { return };
         let addr = known.member.addr;
         if known.is_tcp_only() {
-            self.sync_heads(boot, SyncPurpose::Compare);
+            self.sync_heads(instance, SyncPurpose::Compare);
             return;
         }
         let hash = self.digest();
-        self.send_messages(boot, addr, &[Message::Root(hash)]);
+        self.send_messages(instance, addr, &[Message::Root(hash)]);
     }
 
     /// Returns the anti-entropy digest: a hash of every live node's incarnation number and the last
@@ -33,7 +33,7 @@ impl Machine {
         if let Some(digest) = self.digest {
             return digest;
         }
-        let live = self.members.live.iter().filter_map(|boot| self.head_of(*boot));
+        let live = self.members.live.iter().filter_map(|instance| self.head_of(*instance));
         let all = live.chain(self.head_of(self.me.boot));
         let digest = all.fold(0, |sum: u64, head| sum.wrapping_add(hash(&head)));
         self.digest = Some(digest);
@@ -42,13 +42,13 @@ impl Machine {
 
     /// Returns a node's incarnation number and the last sequence number of its endpoint log, or
     /// `None` if this node has no copy of that log.
-    pub(super) fn head_of(&self, boot: Boot) -> Option<Head> {
-        if boot == self.me.boot {
+    pub(super) fn head_of(&self, instance: InstanceId) -> Option<Head> {
+        if instance == self.me.boot {
             let (incarnation, head) = (self.me.incarnation, self.own.log().head());
-            return Some(Head { boot, incarnation, head });
+            return Some(Head { boot: instance, incarnation, head });
         }
-        let incarnation = self.members.get(boot)?.member.incarnation;
-        Some(Head { boot, incarnation, head: self.replicas.head(boot)? })
+        let incarnation = self.members.get(instance)?.member.incarnation;
+        Some(Head { boot: instance, incarnation, head: self.replicas.head(instance)? })
     }
 
     /// Returns the endpoint log positions of this node and all live peers. The peers are sorted by
@@ -65,9 +65,9 @@ impl Machine {
     /// can find what it lacks.
     pub(super) fn handle_digest(&mut self, from: Source, hash: u64, reply: &mut PacketBuilder) {
         if hash == self.digest() {
-            return self.replicas.settle(from.boot);
+            return self.replicas.settle(from.instance);
         }
-        let known = self.members.get(from.boot).is_some();
+        let known = self.members.get(from.instance).is_some();
         if !known || !self.allow_full_scan(reply) {
             return;
         }
@@ -80,9 +80,13 @@ impl Machine {
     }
 
     /// Starts a full sync: sends a peer this node's position in every endpoint log, over TCP.
-    pub(super) fn sync_heads(&mut self, boot: Boot, purpose: SyncPurpose) -> Option<AskId> {
+    pub(super) fn sync_heads(
+        &mut self,
+        instance: InstanceId,
+        purpose: SyncPurpose,
+    ) -> Option<AskId> {
         let heads = self.heads();
-        let mut packet = self.packet(boot, None);
+        let mut packet = self.packet(instance, None);
         self.append(&mut packet, &Message::Heads { scope: Scope::All, heads });
         self.piggyback_updates(&mut packet);
         self.send_sync(packet, purpose)
@@ -105,7 +109,7 @@ impl Machine {
             // difference must be older, so only a full sync can find it.
             Scope::Latest if !differs && self.now() >= self.last_full_sync + FULL_SYNC_INTERVAL => {
                 self.last_full_sync = self.now();
-                self.sync_heads(from.boot, SyncPurpose::Compare);
+                self.sync_heads(from.instance, SyncPurpose::Compare);
             }
             Scope::Latest | Scope::Some => {}
         }
@@ -133,7 +137,7 @@ impl Machine {
         if !self.allow_full_scan(reply) {
             return;
         }
-        let listed: SortedSet<Boot> = heads.iter().map(|head| head.boot).collect();
+        let listed: SortedSet<InstanceId> = heads.iter().map(|head| head.boot).collect();
         let all =
             [&self.me].into_iter().chain(self.members.live_members().map(|known| &known.member));
         let missing = all.filter(|member| !listed.contains(&member.boot));
@@ -161,7 +165,7 @@ impl Machine {
         match state {
             // The sender itself is recorded as dead. `piggyback_updates` adds that record to the
             // reply, so that the sender can refute it.
-            State::Dead if head.boot == from.boot => return true,
+            State::Dead if head.boot == from.instance => return true,
             State::Dead => {
                 let addr = known.member.addr;
                 self.dispute_death(head.boot, addr);
@@ -181,7 +185,7 @@ impl Machine {
             self.append(reply, &Message::Member(member));
         }
         let mine = self.replicas.head(head.boot).unwrap_or(head.head);
-        if head.boot == from.boot && head.head <= mine {
+        if head.boot == from.instance && head.head <= mine {
             self.replicas.settle(head.boot);
         }
         self.compare_heads(head, mine, reply) || head.incarnation != incarnation

@@ -4,7 +4,7 @@
 use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine, Missed};
 use super::wire::{self, Message};
-use crate::basics::id::{AskId, Boot};
+use crate::basics::id::{AskId, InstanceId};
 use crate::basics::time::Instant;
 use bytes::Bytes;
 use core::net::SocketAddr;
@@ -17,7 +17,7 @@ pub(super) enum SyncPurpose {
     /// Fetches a member's state for the initial sync.
     Join,
     /// Fetches part of a snapshot of the endpoints that the given node serves.
-    Fetch(Boot),
+    Fetch(InstanceId),
     /// Discovers which node, if any, is listening at an address.
     Identify,
     /// Announces that this node is leaving.
@@ -30,7 +30,7 @@ pub(super) enum SyncPurpose {
 /// A sync request (a gossip packet sent over TCP) that awaits its response.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingSync {
-    peer: Boot,
+    peer: InstanceId,
     addr: SocketAddr,
     purpose: SyncPurpose,
     sent: Instant,
@@ -68,10 +68,14 @@ impl Machine {
     }
 
     /// Pings a member over TCP, in case UDP is blocked.
-    pub(super) fn ping_over_tcp(&mut self, boot: Boot, addr: SocketAddr) -> Option<AskId> {
-        let mut packet = self.packet(boot, None);
+    pub(super) fn ping_over_tcp(
+        &mut self,
+        instance: InstanceId,
+        addr: SocketAddr,
+    ) -> Option<AskId> {
+        let mut packet = self.packet(instance, None);
         // The sequence number is unused, because any response proves that the member is alive.
-        self.append(&mut packet, &Message::Ping { seq: 0, target: boot });
+        self.append(&mut packet, &Message::Ping { seq: 0, target: instance });
         self.piggyback_updates(&mut packet);
         self.send_sync_to(packet, addr, SyncPurpose::Compare)
     }
@@ -79,9 +83,9 @@ impl Machine {
     /// Pings an address over TCP to discover which node is there. Unlike a UDP ping, this works
     /// when UDP is blocked, and a failed handshake reveals mismatched cluster keys.
     pub(super) fn identify_over_tcp(&mut self, addr: SocketAddr) {
-        let mut packet = self.packet(Boot(0), None);
+        let mut packet = self.packet(InstanceId(0), None);
         self.append(&mut packet, &Message::Member(self.me.clone()));
-        self.append(&mut packet, &Message::Ping { seq: 0, target: Boot(0) });
+        self.append(&mut packet, &Message::Ping { seq: 0, target: InstanceId(0) });
         self.send_sync_to(packet, addr, SyncPurpose::Identify);
     }
 
@@ -89,11 +93,11 @@ impl Machine {
     pub(super) fn handle_sync_request(&mut self, ask: AskId, bytes: &[u8]) {
         // A requester from another cluster gets only the packet header, which contains this
         // cluster's name.
-        let mut reply = self.packet(Boot(0), None);
-        if let Some((boot, messages)) = self.parse_packet(bytes) {
-            reply = self.packet(boot, None);
+        let mut reply = self.packet(InstanceId(0), None);
+        if let Some((instance, messages)) = self.parse_packet(bytes) {
+            reply = self.packet(instance, None);
             self.start_with_clock(&mut reply, 0);
-            self.handle_messages(Source { boot, addr: None, ours: true }, messages, &mut reply);
+            self.handle_messages(Source { instance, addr: None, ours: true }, messages, &mut reply);
             self.piggyback_updates(&mut reply);
         }
         self.act(Action::Answer { ask, bytes: reply.into_bytes() });
@@ -108,14 +112,16 @@ impl Machine {
         if let (SyncPurpose::Identify, Some(bytes)) = (purpose, answer) {
             self.check_responder(addr, bytes);
         }
-        let is_expected = |boot: Boot| boot == peer || purpose == SyncPurpose::Identify;
+        let is_expected =
+            |instance: InstanceId| instance == peer || purpose == SyncPurpose::Identify;
         // Treat an empty response as a failure: a node of this cluster always sends a header.
         let body = answer.filter(|bytes| !bytes.is_empty());
-        let answer =
-            body.and_then(|bytes| self.parse_packet(bytes)).filter(|(boot, _)| is_expected(*boot));
-        if let SyncPurpose::Fetch(boot) = purpose {
+        let answer = body
+            .and_then(|bytes| self.parse_packet(bytes))
+            .filter(|(instance, _)| is_expected(*instance));
+        if let SyncPurpose::Fetch(instance) = purpose {
             let messages = answer.into_iter().flat_map(|(_, messages)| messages);
-            return self.handle_fetch_response(ask, boot, messages.filter_map(Result::ok));
+            return self.handle_fetch_response(ask, instance, messages.filter_map(Result::ok));
         }
         let Some((peer, messages)) = answer else {
             if purpose == SyncPurpose::Join {
@@ -128,7 +134,7 @@ impl Machine {
         }
         self.probe_succeeded_over_tcp(peer, ask);
         let join_messages = (purpose == SyncPurpose::Join).then(|| messages.clone());
-        let source = Source { boot: peer, addr: None, ours: true };
+        let source = Source { instance: peer, addr: None, ours: true };
         let mut reply = self.packet(peer, None);
         let missing = self.prepare_catch_up(purpose);
         let clock = messages.clock();

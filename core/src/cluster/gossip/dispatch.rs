@@ -4,7 +4,7 @@ use super::machine::{Action, Machine};
 use super::member::State;
 use super::seal::{self, Opened, Unopened};
 use super::wire::{self, COUNTER_MAX, Envelope, Message, Messages, Standing};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::wide;
 use crate::interface::host::DATAGRAM_MAX;
@@ -12,7 +12,7 @@ use crate::interface::host::DATAGRAM_MAX;
 /// The sender of a packet.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Source {
-    pub(super) boot: Boot,
+    pub(super) instance: InstanceId,
     /// The datagram's source address, or `None` for a sync request or response.
     pub(super) addr: Option<SocketAddr>,
     /// `false` if the datagram was encrypted for any node, rather than for this node's instance ID.
@@ -24,10 +24,10 @@ pub(super) struct Source {
 /// single sync request or response.
 #[derive(Debug)]
 pub(super) struct PacketBuilder {
-    pub(super) to: Boot,
-    /// The instance ID for which datagrams are encrypted. This is the same as `to`, or `Boot(0)` if
-    /// any node at the address may decrypt them.
-    pub(super) recipient: Boot,
+    pub(super) to: InstanceId,
+    /// The instance ID for which datagrams are encrypted. This is the same as `to`, or
+    /// `InstanceId(0)` if any node at the address may decrypt them.
+    pub(super) recipient: InstanceId,
     addr: Option<SocketAddr>,
     bytes: BytesMut,
     /// The maximum size of one packet, in bytes.
@@ -75,24 +75,24 @@ impl Machine {
         } else {
             self.parse_packet(&bytes)
         };
-        let Some((boot, messages)) = opened else { return };
+        let Some((instance, messages)) = opened else { return };
         self.counts.received += 1;
         self.counts.received_bytes += wide(length);
-        let source = Source { boot, addr: Some(from), ours };
-        let mut reply = self.packet(boot, Some(from));
-        if self.members.get(boot).is_some_and(|known| known.member.addr == from) {
-            self.probes.record_sender(boot);
+        let source = Source { instance, addr: Some(from), ours };
+        let mut reply = self.packet(instance, Some(from));
+        if self.members.get(instance).is_some_and(|known| known.member.addr == from) {
+            self.probes.record_sender(instance);
         } else {
             // The source address may be spoofed, so reply with at most one datagram to limit
             // amplification.
             reply.left = 0;
         }
         let clock = messages.clock().filter(|_| ours);
-        let clock = clock.and_then(|(seq, wall)| Some((self.probes.sent_at(seq, boot)?, wall)));
+        let clock = clock.and_then(|(seq, wall)| Some((self.probes.sent_at(seq, instance)?, wall)));
         self.handle_messages(source, messages, &mut reply);
         // The messages may have introduced the sender.
         if let Some((asked, wall)) = clock {
-            self.record_clock(boot, asked, wall);
+            self.record_clock(instance, asked, wall);
         }
         self.send(reply);
     }
@@ -118,7 +118,7 @@ impl Machine {
     }
 
     /// Parses a decrypted datagram into its sender and messages. Drops this node's own datagrams.
-    fn parse_decrypted<'b>(&mut self, bytes: &'b [u8]) -> Option<(Boot, Messages<'b>)> {
+    fn parse_decrypted<'b>(&mut self, bytes: &'b [u8]) -> Option<(InstanceId, Messages<'b>)> {
         let Ok((from, messages)) = wire::inside(bytes) else {
             self.counts.malformed += 1;
             return None;
@@ -127,7 +127,10 @@ impl Machine {
     }
 
     /// Parses an unencrypted packet into its sender and messages. Drops packets of other clusters.
-    pub(super) fn parse_packet<'b>(&mut self, bytes: &'b [u8]) -> Option<(Boot, Messages<'b>)> {
+    pub(super) fn parse_packet<'b>(
+        &mut self,
+        bytes: &'b [u8],
+    ) -> Option<(InstanceId, Messages<'b>)> {
         match wire::open(bytes) {
             Ok((envelope, _)) if envelope.cluster != self.settings.cluster => {
                 self.counts.strange += 1;
@@ -176,7 +179,7 @@ impl Machine {
             // Digests, log positions and requests for log entries can trigger large responses.
             // Ignore them in datagrams from unknown senders, to prevent amplification attacks.
             Message::Root(_) | Message::Heads { .. } | Message::Want { .. }
-                if from.addr.is_some() && self.members.get(from.boot).is_none() => {}
+                if from.addr.is_some() && self.members.get(from.instance).is_none() => {}
             Message::Ping { seq, target } => self.handle_ping(from, seq, target, reply),
             Message::Ack { seq } => self.handle_ack(from, seq),
             Message::Relay { seq, target, addr } => self.handle_ping_req(from, seq, target, addr),
@@ -186,14 +189,18 @@ impl Machine {
             }
             Message::Member(member) => self.handle_member(from, &member, reply),
             Message::Standing(standing) => self.handle_state_update(from, standing, reply),
-            Message::Who(boot) => self.handle_member_request(boot, reply),
+            Message::Who(instance) => self.handle_member_request(instance, reply),
             Message::Root(hash) => self.handle_digest(from, hash, reply),
             Message::Heads { scope, heads } => self.handle_heads(from, scope, &heads, reply),
-            Message::Ops { boot, first, ops } => self.handle_ops(from, boot, first, ops, reply),
-            Message::Want { boot, after } => self.handle_ops_request(boot, after, reply),
-            Message::Behind { boot, head } => self.fetch(from.boot, boot, head),
-            Message::PageWant { boot, after } => {
-                self.handle_page_request(boot, after.as_ref(), reply);
+            Message::Ops { boot: instance, first, ops } => {
+                self.handle_ops(from, instance, first, ops, reply)
+            }
+            Message::Want { boot: instance, after } => {
+                self.handle_ops_request(instance, after, reply)
+            }
+            Message::Behind { boot: instance, head } => self.fetch(from.instance, instance, head),
+            Message::PageWant { boot: instance, after } => {
+                self.handle_page_request(instance, after.as_ref(), reply);
             }
             // `Page` and `Joining` are valid only in a sync response, whose handler processes them
             // separately.
@@ -213,25 +220,31 @@ impl Machine {
         now.saturating_add(CLOCK_SKEW_MAX).min(COUNTER_MAX - 2)
     }
 
-    fn handle_ping(&mut self, from: Source, seq: u64, target: Boot, reply: &mut PacketBuilder) {
+    fn handle_ping(
+        &mut self,
+        from: Source,
+        seq: u64,
+        target: InstanceId,
+        reply: &mut PacketBuilder,
+    ) {
         self.start_with_clock(reply, seq);
         let ours = target == self.me.boot;
-        let known = self.members.get(from.boot).is_some();
+        let known = self.members.get(from.instance).is_some();
         if !ours || !known {
             self.append(reply, &Message::Member(self.me.clone()));
         }
-        if ours || target == Boot(0) {
+        if ours || target == InstanceId(0) {
             self.append(reply, &Message::Ack { seq });
         }
         if !known {
-            self.append(reply, &Message::Who(from.boot));
+            self.append(reply, &Message::Who(from.instance));
         }
     }
 
-    fn handle_member_request(&mut self, boot: Boot, reply: &mut PacketBuilder) {
-        let known = self.members.get(boot).map(|known| &known.member);
+    fn handle_member_request(&mut self, instance: InstanceId, reply: &mut PacketBuilder) {
+        let known = self.members.get(instance).map(|known| &known.member);
         let live = known.filter(|member| member.state.is_live());
-        let member = if boot == self.me.boot { Some(&self.me) } else { live };
+        let member = if instance == self.me.boot { Some(&self.me) } else { live };
         if let Some(member) = member.cloned() {
             self.append(reply, &Message::Member(member));
         }
@@ -239,7 +252,7 @@ impl Machine {
 
     /// Starts a packet for the node `to`. The packet is sent as UDP datagrams if `addr` is given,
     /// and otherwise becomes the body of a sync request or response.
-    pub(super) fn packet(&mut self, to: Boot, addr: Option<SocketAddr>) -> PacketBuilder {
+    pub(super) fn packet(&mut self, to: InstanceId, addr: Option<SocketAddr>) -> PacketBuilder {
         let mut bytes = BytesMut::with_capacity(PACKET_BYTES);
         let sealed = self.seal.is_some() && addr.is_some();
         if sealed {
@@ -265,7 +278,7 @@ impl Machine {
     }
 
     /// Sends `messages` to one node over UDP.
-    pub(super) fn send_messages(&mut self, to: Boot, addr: SocketAddr, messages: &[Message]) {
+    pub(super) fn send_messages(&mut self, to: InstanceId, addr: SocketAddr, messages: &[Message]) {
         let mut packet = self.packet(to, Some(addr));
         for message in messages {
             self.append(&mut packet, message);
@@ -318,8 +331,13 @@ impl Machine {
     pub(super) fn piggyback_updates(&mut self, packet: &mut PacketBuilder) {
         let stored = self.members.record_of_instance(packet.to);
         if let Some(stored) = stored.filter(|stored| stored.state >= State::Suspect) {
-            let (boot, by) = (packet.to, self.me.boot);
-            let claim = Standing { boot, incarnation: stored.incarnation, state: stored.state, by };
+            let (instance, by) = (packet.to, self.me.boot);
+            let claim = Standing {
+                boot: instance,
+                incarnation: stored.incarnation,
+                state: stored.state,
+                by,
+            };
             let before = packet.bytes.len();
             Message::Standing(claim).put(&mut packet.bytes);
             if packet.bytes.len() > packet.max {
@@ -332,7 +350,7 @@ impl Machine {
         }
     }
 
-    fn send_datagram(&mut self, to: SocketAddr, recipient: Boot, bytes: BytesMut) {
+    fn send_datagram(&mut self, to: SocketAddr, recipient: InstanceId, bytes: BytesMut) {
         let bytes = match &mut self.seal {
             Some(seal) => seal.seal(recipient, &bytes),
             None => bytes.freeze(),

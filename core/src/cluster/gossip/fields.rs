@@ -3,7 +3,7 @@
 use super::directory::Op;
 use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, NodeId, State};
 use super::wire::{COUNTER_MAX, Malformed};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::routing::EndpointId;
@@ -59,13 +59,13 @@ pub(super) fn long(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
     Ok(u64::from_be_bytes(from.array()?))
 }
 
-pub(super) fn boot_or_any(from: &mut Cursor<'_>) -> Result<Boot, Malformed> {
-    long(from).map(Boot)
+pub(super) fn instance_id_or_any(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
+    long(from).map(InstanceId)
 }
 
-pub(super) fn boot(from: &mut Cursor<'_>) -> Result<Boot, Malformed> {
-    let boot = boot_or_any(from)?;
-    if boot == Boot(0) { Err(Malformed) } else { Ok(boot) }
+pub(super) fn instance_id(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
+    let instance = instance_id_or_any(from)?;
+    if instance == InstanceId(0) { Err(Malformed) } else { Ok(instance) }
 }
 
 /// Reads a monotonic counter, and rejects values so large that incrementing could overflow.
@@ -94,7 +94,7 @@ pub(super) fn address(from: &mut Cursor<'_>) -> Result<SocketAddr, Malformed> {
 
 pub(super) fn member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
     let mut member = Member {
-        boot: boot(from)?,
+        boot: instance_id(from)?,
         generation: counter(from)?,
         incarnation: counter(from)?,
         state: state(from)?,

@@ -8,7 +8,7 @@ use super::member::{Member, State};
 use super::members::random_index;
 use super::probe::PingPurpose;
 use super::wire::Message;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
 /// The state of joining and leaving the cluster.
@@ -24,13 +24,13 @@ pub(super) struct Join {
     superseded: bool,
     /// The members to ping because this node considers them dead but another node reports them
     /// alive.
-    pub(super) disputed_deaths: VecDeque<(Boot, SocketAddr)>,
+    pub(super) disputed_deaths: VecDeque<(InstanceId, SocketAddr)>,
     leaving: Option<Leaving>,
 }
 
 #[derive(Debug)]
 struct DuplicateCheck {
-    boot: Boot,
+    instance: InstanceId,
     generation: u64,
     addr: SocketAddr,
     /// The number of remaining attempts to contact the process that has this node's ID.
@@ -42,7 +42,7 @@ struct DuplicateCheck {
 struct Leaving {
     until: crate::basics::time::Instant,
     /// The selected nodes that have not yet acknowledged the leave announcement.
-    to: Vec<Boot>,
+    to: Vec<InstanceId>,
     /// The number of times that the leave announcement was sent.
     attempts: u8,
     over: bool,
@@ -69,7 +69,7 @@ impl Machine {
         }
         let new: Vec<_> = self.unjoined_seeds().into_iter().filter(|s| !old.contains(s)).collect();
         for seed in new {
-            self.ping(Boot(0), seed, PingPurpose::Contact);
+            self.ping(InstanceId(0), seed, PingPurpose::Contact);
         }
     }
 
@@ -91,15 +91,15 @@ impl Machine {
         let count = if alone { SEEDS_AT_ONCE.min(seeds.len()) } else { 1 };
         let at = random_index(&mut self.rng, seeds.len());
         for seed in seeds.iter().cycle().skip(at).take(count) {
-            self.ping(Boot(0), *seed, PingPurpose::Contact);
+            self.ping(InstanceId(0), *seed, PingPurpose::Contact);
         }
         if let Some(seed) = seeds.get(at) {
             self.identify_over_tcp(*seed);
         }
         if let Some(known) = self.members.random_dead(&mut self.rng) {
-            let (addr, boot) = (known.member.addr, known.member.boot);
-            self.ping(boot, addr, PingPurpose::Contact);
-            self.ping_over_tcp(boot, addr);
+            let (addr, instance) = (known.member.addr, known.member.boot);
+            self.ping(instance, addr, PingPurpose::Contact);
+            self.ping_over_tcp(instance, addr);
         }
         self.retry_join();
     }
@@ -115,10 +115,10 @@ impl Machine {
 
     /// Queues a ping to a node that is recorded as dead here but that a peer reports alive. If that
     /// node is alive, the ping makes it refute its death.
-    pub(super) fn dispute_death(&mut self, boot: Boot, addr: SocketAddr) {
-        let known = self.join.disputed_deaths.iter().any(|(disputed, _)| *disputed == boot);
+    pub(super) fn dispute_death(&mut self, instance: InstanceId, addr: SocketAddr) {
+        let known = self.join.disputed_deaths.iter().any(|(disputed, _)| *disputed == instance);
         if !known && self.join.disputed_deaths.len() < DISPUTED_MAX {
-            self.join.disputed_deaths.push_back((boot, addr));
+            self.join.disputed_deaths.push_back((instance, addr));
             self.schedule_round();
         }
     }
@@ -127,9 +127,9 @@ impl Machine {
     /// Returns `true` if more remain queued.
     pub(super) fn ping_disputed(&mut self) -> bool {
         for _ in 0..DISPUTED_PER_ROUND {
-            let Some((boot, addr)) = self.join.disputed_deaths.pop_front() else { break };
-            if !self.members.is_live(boot) {
-                self.ping(boot, addr, PingPurpose::Contact);
+            let Some((instance, addr)) = self.join.disputed_deaths.pop_front() else { break };
+            if !self.members.is_live(instance) {
+                self.ping(instance, addr, PingPurpose::Contact);
             }
         }
         !self.join.disputed_deaths.is_empty()
@@ -139,7 +139,7 @@ impl Machine {
     /// process with this node's ID, reports the conflict. Otherwise tries to join the cluster
     /// through the responder.
     pub(super) fn handle_contact_ack(&mut self, from: Source) {
-        let is_duplicate = |duplicate: &mut DuplicateCheck| duplicate.boot == from.boot;
+        let is_duplicate = |duplicate: &mut DuplicateCheck| duplicate.instance == from.instance;
         if let Some(duplicate) = self.join.duplicate.take_if(is_duplicate) {
             self.timers.forget(Key::DuplicateCheck);
             self.join.superseded = true;
@@ -156,14 +156,14 @@ impl Machine {
         member: &Member,
         reply: &mut PacketBuilder,
     ) {
-        let (boot, generation, addr) = (member.boot, member.generation, member.addr);
-        if (generation, boot) > (self.me.generation, self.me.boot) {
+        let (instance, generation, addr) = (member.boot, member.generation, member.addr);
+        if (generation, instance) > (self.me.generation, self.me.boot) {
             if self.join.duplicate.is_none() && !self.join.superseded {
                 self.join.duplicate =
-                    Some(DuplicateCheck { boot, generation, addr, left: DUPLICATE_ATTEMPTS });
+                    Some(DuplicateCheck { instance, generation, addr, left: DUPLICATE_ATTEMPTS });
                 self.ping_duplicate();
             }
-        } else if from.boot == boot {
+        } else if from.instance == instance {
             // The other process is alive, but this node's record takes precedence. Send it this
             // node's record, so that it exits.
             self.append(reply, &Message::Member(self.me.clone()));
@@ -173,8 +173,8 @@ impl Machine {
     fn ping_duplicate(&mut self) {
         let Some(duplicate) = &mut self.join.duplicate else { return };
         duplicate.left = duplicate.left.saturating_sub(1);
-        let (addr, boot) = (duplicate.addr, duplicate.boot);
-        self.ping(boot, addr, PingPurpose::Contact);
+        let (addr, instance) = (duplicate.addr, duplicate.instance);
+        self.ping(instance, addr, PingPurpose::Contact);
         self.identify_over_tcp(addr);
         self.after(Key::DuplicateCheck, DUPLICATE_INTERVAL);
     }
@@ -231,15 +231,15 @@ impl Machine {
         }
         leaving.attempts = leaving.attempts.saturating_add(1);
         let (attempts, to) = (leaving.attempts, leaving.to.clone());
-        for boot in to {
-            let Some(known) = self.members.get(boot) else { continue };
+        for instance in to {
+            let Some(known) = self.members.get(instance) else { continue };
             let (addr, tcp_only) = (known.member.addr, known.is_tcp_only());
             if !tcp_only {
-                self.ping(boot, addr, PingPurpose::Leave);
+                self.ping(instance, addr, PingPurpose::Leave);
             }
             // Also send the announcement over TCP, in case UDP is blocked.
             if attempts == if tcp_only { 1 } else { LEAVE_TCP_ATTEMPT } {
-                let mut packet = self.packet(boot, None);
+                let mut packet = self.packet(instance, None);
                 self.append(&mut packet, &Message::Member(self.me.clone()));
                 self.send_sync(packet, SyncPurpose::Leave);
             }
@@ -248,9 +248,9 @@ impl Machine {
     }
 
     /// Records that a member acknowledged this node's leave announcement.
-    pub(super) fn handle_leave_ack(&mut self, boot: Boot) {
+    pub(super) fn handle_leave_ack(&mut self, instance: InstanceId) {
         let Some(leaving) = &mut self.join.leaving else { return };
-        leaving.to.retain(|to| *to != boot);
+        leaving.to.retain(|to| *to != instance);
         if leaving.to.is_empty() {
             self.announce_leave();
         }

@@ -12,7 +12,7 @@ use super::seal::Seal;
 use super::settings::{Pace, Settings};
 use super::spread::Spread;
 use super::wire::{CLUSTER_MAX, VERSION};
-use crate::basics::id::{AskId, Boot};
+use crate::basics::id::{AskId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::sorted_map::SortedMap;
@@ -63,7 +63,7 @@ pub enum Input {
     },
     /// A connection to the given member broke or failed to open. This optional hint triggers an
     /// immediate probe.
-    LinkLost(Boot),
+    LinkLost(InstanceId),
     /// Announces the state [`State::Leaving`], so that other nodes can prefer other routes. This
     /// node remains a member, and keeps its endpoints.
     Drain,
@@ -89,9 +89,9 @@ pub enum Action {
     Consult {
         /// The ID with which to report the result. It is unique only within this machine.
         ask: AskId,
-        /// The instance ID of the node that is expected to respond, or `Boot(0)` for any node. A
-        /// response with another instance ID is ignored.
-        to: Boot,
+        /// The instance ID of the node that is expected to respond, or `InstanceId(0)` for any
+        /// node. A response with another instance ID is ignored.
+        to: InstanceId,
         /// The address of the node's gossip port.
         addr: SocketAddr,
         /// The request body, at most [`CONSULT_MAX`] bytes.
@@ -117,7 +117,7 @@ pub enum Action {
     /// leaves, each of its endpoints is reported with weight 0.
     Serves {
         /// The member's instance ID.
-        boot: Boot,
+        boot: InstanceId,
         /// The changed endpoints, with their new weights.
         changes: Vec<Op>,
     },
@@ -202,11 +202,11 @@ pub(super) enum Key {
     /// Starts the next periodic probe.
     Period,
     /// Advances the probe of a member: another ping, indirect probing, or failure.
-    Probe(Boot),
+    Probe(InstanceId),
     /// Times out a ping that was sent on behalf of another member.
     Relay(u64),
     /// Declares a suspected node dead when its suspicion timeout expires.
-    Suspicion(Boot),
+    Suspicion(InstanceId),
     /// Runs a gossip round, which sends pending updates to a few random nodes.
     Round,
     /// Pushes the batched new endpoint log entries to other nodes.
@@ -284,7 +284,7 @@ impl Machine {
         // Cap the generation (this node's start time): other nodes would reject a value that is too
         // far in the future.
         settings.generation = settings.generation.min(GENERATION_MAX);
-        assert!(settings.boot != Boot(0), "the instance ID must not be 0");
+        assert!(settings.boot != InstanceId(0), "the instance ID must not be 0");
         let fits = (1..=CLUSTER_MAX).contains(&settings.cluster.len());
         assert!(fits, "the cluster name must be 1 to 64 bytes long");
         let short = |(_, note): &(u8, Arc<str>)| note.len() <= NOTE_BYTES_MAX;
@@ -303,9 +303,9 @@ impl Machine {
             id: settings.id.clone(),
             notes: settings.notes.clone(),
         };
-        let Settings { keys, cluster, boot, .. } = &settings;
+        let Settings { keys, cluster, boot: instance, .. } = &settings;
         let mut machine = Self {
-            seal: Seal::new(keys, cluster, *boot, seed),
+            seal: Seal::new(keys, cluster, *instance, seed),
             unopened: Throttle::default(),
             me,
             rng: seed.fork("gossip").roll(),
@@ -395,11 +395,11 @@ impl Machine {
         self.members.last_of(id)
     }
 
-    /// Returns this node's replica of the endpoints that the node with instance ID `boot` serves.
+    /// Returns this node's replica of the endpoints that the node with the ID `instance` serves.
     /// For this node's own instance ID, returns its own log.
     #[doc(hidden)]
-    pub fn directory(&self, boot: Boot) -> Option<&Replica> {
-        if boot == self.me.boot { Some(self.own.log()) } else { self.replicas.get(boot) }
+    pub fn directory(&self, instance: InstanceId) -> Option<&Replica> {
+        if instance == self.me.boot { Some(self.own.log()) } else { self.replicas.get(instance) }
     }
 
     /// Returns the cumulative gossip counters.
@@ -416,9 +416,9 @@ impl Machine {
     fn fire(&mut self, key: Key) {
         match key {
             Key::Period => self.next_probe(),
-            Key::Probe(boot) => self.step_probe(boot),
+            Key::Probe(instance) => self.step_probe(instance),
             Key::Relay(seq) => self.expire_ping_req(seq),
-            Key::Suspicion(boot) => self.expire_suspicion(boot),
+            Key::Suspicion(instance) => self.expire_suspicion(instance),
             Key::Round => self.round(),
             Key::Push => self.push(),
             Key::Commit => self.commit(),
@@ -463,7 +463,7 @@ impl crate::Machine for Machine {
             Input::Answered { ask, answer } => self.handle_sync_response(ask, answer.as_ref()),
             Input::Seeds(seeds) => self.set_seeds(seeds),
             Input::Serve { endpoint, upstreams } => self.serve(&endpoint, upstreams),
-            Input::LinkLost(boot) => self.start_probe(boot),
+            Input::LinkLost(instance) => self.start_probe(instance),
             Input::Drain => self.drain(),
             Input::Leave => self.leave(),
         }

@@ -1,7 +1,7 @@
 //! Member records, and the precedence between conflicting records.
 
 use super::Malformed;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
 /// A node's name, chosen by the operator: 1 to 64 ASCII letters, digits, `-`, `.`, `_` or `~`.
@@ -88,7 +88,7 @@ impl State {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Member {
     /// The node's instance ID.
-    pub boot: Boot,
+    pub boot: InstanceId,
     /// The node's start time by its own clock, in milliseconds since the Unix epoch.
     pub generation: u64,
     /// The SWIM incarnation number. Only the member increments it, to override older records such
@@ -107,7 +107,7 @@ pub struct Member {
 }
 
 /// The precedence of a member record. Of two records with the same node ID, the higher rank wins.
-pub type Rank = (u64, Boot, u64, State);
+pub type Rank = (u64, InstanceId, u64, State);
 
 impl Member {
     /// Returns this record's precedence among records with the same node ID.

@@ -3,7 +3,7 @@
 use super::member::{Member, NodeId, State};
 use super::suspicion::Suspicion;
 use super::table::Table;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::sorted_map::SortedMap;
@@ -18,15 +18,15 @@ use crate::basics::varint::{narrow, wide};
 pub(super) struct Members {
     pub(super) known: Table<Known>,
     /// The current instance ID of each node ID.
-    names: SortedMap<NodeId, Boot>,
+    names: SortedMap<NodeId, InstanceId>,
     /// The live members, in arbitrary order.
-    pub(super) live: Vec<Boot>,
+    pub(super) live: Vec<InstanceId>,
     /// The dead and departed members, oldest first.
-    pub(super) gone: VecDeque<Boot>,
+    pub(super) gone: VecDeque<InstanceId>,
     /// The tombstones, by node ID.
     pub(super) tombstones: SortedMap<NodeId, Member>,
     /// An index from a tombstone's instance ID to its node ID.
-    tombstone_ids: SortedMap<Boot, NodeId>,
+    tombstone_ids: SortedMap<InstanceId, NodeId>,
     /// The node IDs that have a tombstone, oldest first, for eviction.
     tombstone_order: VecDeque<NodeId>,
     /// The number of live members in the `Suspect` state.
@@ -67,22 +67,22 @@ impl Members {
     /// the member's current record. If it replaces a live member with the same node ID, as after a
     /// restart, also returns the replaced record.
     pub(super) fn merge(&mut self, now: Instant, member: &Member) -> (bool, Option<Member>) {
-        let boot = member.boot;
+        let instance = member.boot;
         // A process never changes its node ID, so reject a record that pairs a known instance ID
         // with another node ID.
-        let renamed = self.known.get(boot).is_some_and(|known| known.member.id != member.id);
+        let renamed = self.known.get(instance).is_some_and(|known| known.member.id != member.id);
         if renamed
             || self.stored_record(member).is_some_and(|stored| stored.rank() >= member.rank())
         {
             return (false, None);
         }
-        let old = self.names.get(&member.id).filter(|old| **old != boot);
+        let old = self.names.get(&member.id).filter(|old| **old != instance);
         let old = old.and_then(|old| self.known.get(*old)).map(|known| known.member.clone());
         if let Some(old) = &old {
             self.drop_record(old.boot);
         }
         let replaced = old.filter(|old| old.state.is_live());
-        if !self.known.contains(boot) {
+        if !self.known.contains(instance) {
             if !member.state.is_live() {
                 // Store only a tombstone for an unknown member that is already dead or has left.
                 self.add_tombstone(member.clone());
@@ -92,7 +92,7 @@ impl Members {
                 let Some(oldest) = self.gone.front().copied() else { return (false, replaced) };
                 self.drop_record(oldest);
             }
-            self.names.insert(member.id.clone(), boot);
+            self.names.insert(member.id.clone(), instance);
             let known = Known {
                 member: member.clone(),
                 suspicion: None,
@@ -103,7 +103,7 @@ impl Members {
                 changed: 0,
                 at: None,
             };
-            self.known.insert(boot, known);
+            self.known.insert(instance, known);
         }
         self.update_record(now, member.clone());
         (true, replaced)
@@ -114,11 +114,11 @@ impl Members {
     pub(super) fn set(
         &mut self,
         now: Instant,
-        boot: Boot,
+        instance: InstanceId,
         incarnation: u64,
         state: State,
     ) -> Option<State> {
-        let member = &self.known.get(boot)?.member;
+        let member = &self.known.get(instance)?.member;
         let before = member.state;
         if (incarnation, state) <= (member.incarnation, before) {
             return None;
@@ -129,8 +129,8 @@ impl Members {
 
     /// Replaces the record of a known member, and updates the lists of live and dead members.
     fn update_record(&mut self, now: Instant, member: Member) {
-        let (boot, state) = (member.boot, member.state);
-        let Some(known) = self.known.get_mut(boot) else { return };
+        let (instance, state) = (member.boot, member.state);
+        let Some(known) = self.known.get_mut(instance) else { return };
         let before = core::mem::replace(&mut known.member, member).state;
         self.serial += 1;
         known.changed = self.serial;
@@ -144,11 +144,11 @@ impl Members {
         self.suspects -= usize::from(before == State::Suspect);
         if state.is_live() && known.at.is_none() {
             known.at = Some(self.live.len());
-            self.live.push(boot);
-            self.gone.retain(|gone| *gone != boot);
+            self.live.push(instance);
+            self.gone.retain(|gone| *gone != instance);
         } else if !state.is_live() && known.at.is_some() {
-            self.remove_from_live(boot);
-            self.gone.push_back(boot);
+            self.remove_from_live(instance);
+            self.gone.push_back(instance);
         }
         if self.gone.len() > GONE_MAX
             && let Some(oldest) = self.gone.front().copied()
@@ -158,8 +158,10 @@ impl Members {
     }
 
     /// Removes a member from the list of live members.
-    fn remove_from_live(&mut self, boot: Boot) {
-        let Some(at) = self.known.get_mut(boot).and_then(|known| known.at.take()) else { return };
+    fn remove_from_live(&mut self, instance: InstanceId) {
+        let Some(at) = self.known.get_mut(instance).and_then(|known| known.at.take()) else {
+            return;
+        };
         self.live.swap_remove(at);
         if let Some(moved) = self.live.get(at)
             && let Some(known) = self.known.get_mut(*moved)
@@ -169,10 +171,10 @@ impl Members {
     }
 
     /// Removes a member from the table and leaves a tombstone.
-    fn drop_record(&mut self, boot: Boot) {
-        self.remove_from_live(boot);
-        self.gone.retain(|gone| *gone != boot);
-        let Some(known) = self.known.remove(boot) else { return };
+    fn drop_record(&mut self, instance: InstanceId) {
+        self.remove_from_live(instance);
+        self.gone.retain(|gone| *gone != instance);
+        let Some(known) = self.known.remove(instance) else { return };
         self.suspects -= usize::from(known.member.state == State::Suspect);
         self.names.remove(&known.member.id);
         self.add_tombstone(known.member);
@@ -180,12 +182,12 @@ impl Members {
 
     /// Stores `member` as the tombstone of its node ID, evicting the oldest tombstone if necessary.
     fn add_tombstone(&mut self, member: Member) {
-        let (id, boot) = (member.id.clone(), member.boot);
+        let (id, instance) = (member.id.clone(), member.boot);
         match self.tombstones.insert(id.clone(), member) {
             Some(old) => drop(self.tombstone_ids.remove(&old.boot)),
             None => self.tombstone_order.push_back(id.clone()),
         }
-        self.tombstone_ids.insert(boot, id);
+        self.tombstone_ids.insert(instance, id);
         if self.tombstone_order.len() > TOMBSTONES_MAX
             && let Some(oldest) = self.tombstone_order.pop_front()
             && let Some(old) = self.tombstones.remove(&oldest)
@@ -197,7 +199,7 @@ impl Members {
     /// Returns the record that has the highest precedence for a node ID. It may be a tombstone.
     pub(super) fn last_of(&self, id: &NodeId) -> Option<&Member> {
         // A record in the table always outranks the tombstone of its node ID.
-        let known = self.names.get(id).and_then(|boot| self.known.get(*boot));
+        let known = self.names.get(id).and_then(|instance| self.known.get(*instance));
         known.map(|known| &known.member).or_else(|| self.tombstones.get(id))
     }
 
@@ -211,9 +213,9 @@ impl Members {
     }
 
     /// Returns the latest record with the given instance ID. It may be a tombstone.
-    pub(super) fn record_of_instance(&self, boot: Boot) -> Option<&Member> {
-        let known = self.known.get(boot).map(|known| &known.member);
-        known.or_else(|| self.tombstones.get(self.tombstone_ids.get(&boot)?))
+    pub(super) fn record_of_instance(&self, instance: InstanceId) -> Option<&Member> {
+        let known = self.known.get(instance).map(|known| &known.member);
+        known.or_else(|| self.tombstones.get(self.tombstone_ids.get(&instance)?))
     }
 
     /// Replaces the records of long-dead and departed members with tombstones. `kept` is how long
@@ -226,27 +228,27 @@ impl Members {
         }
     }
 
-    pub(super) fn get(&self, boot: Boot) -> Option<&Known> {
-        self.known.get(boot)
+    pub(super) fn get(&self, instance: InstanceId) -> Option<&Known> {
+        self.known.get(instance)
     }
 
-    /// Returns `true` if the member with instance ID `boot` is live.
-    pub(super) fn is_live(&self, boot: Boot) -> bool {
-        self.known.get(boot).is_some_and(|known| known.member.state.is_live())
+    /// Returns `true` if the member with the ID `instance` is live.
+    pub(super) fn is_live(&self, instance: InstanceId) -> bool {
+        self.known.get(instance).is_some_and(|known| known.member.state.is_live())
     }
 
-    pub(super) fn get_mut(&mut self, boot: Boot) -> Option<&mut Known> {
-        self.known.get_mut(boot)
+    pub(super) fn get_mut(&mut self, instance: InstanceId) -> Option<&mut Known> {
+        self.known.get_mut(instance)
     }
 
     /// Returns an iterator over all members, sorted by node ID.
     pub(super) fn by_name(&self) -> impl Iterator<Item = &Known> {
-        self.names.values().filter_map(|boot| self.known.get(*boot))
+        self.names.values().filter_map(|instance| self.known.get(*instance))
     }
 
     /// Returns an iterator over the live members.
     pub(super) fn live_members(&self) -> impl Iterator<Item = &Known> {
-        self.live.iter().filter_map(|boot| self.known.get(*boot))
+        self.live.iter().filter_map(|instance| self.known.get(*instance))
     }
 
     /// Returns the number of live members that are not suspected.
@@ -256,7 +258,7 @@ impl Members {
 
     /// Returns a random member in the `Dead` state. Members that left gracefully are excluded.
     pub(super) fn random_dead(&self, rng: &mut Dice) -> Option<&Known> {
-        let gone = self.gone.iter().filter_map(|boot| self.known.get(*boot));
+        let gone = self.gone.iter().filter_map(|instance| self.known.get(*instance));
         let dead: Vec<&Known> = gone.filter(|k| k.member.state == State::Dead).collect();
         dead.get(random_index(rng, dead.len())).copied()
     }
@@ -268,7 +270,7 @@ impl Members {
         rng: &mut Dice,
         count: usize,
         fit: impl Fn(&Known) -> bool,
-    ) -> Vec<Boot> {
+    ) -> Vec<InstanceId> {
         let mut chosen = Vec::new();
         let bound = self.live.len();
         // Try random sampling first. If too few members match, scan the list from a random offset.
@@ -288,12 +290,12 @@ impl Members {
         chosen
     }
 
-    fn add_if_fit(&self, at: usize, chosen: &mut Vec<Boot>, fit: &impl Fn(&Known) -> bool) {
-        if let Some(boot) = self.live.get(at)
-            && !chosen.contains(boot)
-            && self.known.get(*boot).is_some_and(fit)
+    fn add_if_fit(&self, at: usize, chosen: &mut Vec<InstanceId>, fit: &impl Fn(&Known) -> bool) {
+        if let Some(instance) = self.live.get(at)
+            && !chosen.contains(instance)
+            && self.known.get(*instance).is_some_and(fit)
         {
-            chosen.push(*boot);
+            chosen.push(*instance);
         }
     }
 }

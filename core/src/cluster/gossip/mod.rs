@@ -10,7 +10,7 @@
 //! # Membership
 //!
 //! A [`Member`] is one run of a node. Its [`NodeId`] stays the same across restarts, but its
-//! [instance ID](crate::id::Boot) is new at every start. A new instance replaces the earlier
+//! [instance ID](crate::id::InstanceId) is new at every start. A new instance replaces the earlier
 //! instance with the same node ID.
 //!
 //! Failure detection uses SWIM (Das et al., 2002) with the Lifeguard extensions (Dadgar et al.,
@@ -54,11 +54,12 @@
 //!
 //! ```
 //! use pico_core::gossip::{Action, Input, Machine, NodeId, Settings};
-//! use pico_core::id::Boot;
+//! use pico_core::id::InstanceId;
 //! use pico_core::{Instant, Machine as _, Seed};
 //!
 //! let now = Instant::ZERO;
-//! let settings = Settings::new(NodeId::parse(b"node-2")?, Boot(2), "192.0.2.2:8004".parse()?, 1);
+//! let id = NodeId::parse(b"node-2")?;
+//! let settings = Settings::new(id, InstanceId(2), "192.0.2.2:8004".parse()?, 1);
 //! let mut gossip = Machine::new(now, settings, &Seed::from_u64(2));
 //!
 //! // To join a cluster, the machine first asks the driver to send a datagram to a known member.

@@ -5,7 +5,7 @@ use super::machine::{Key, Machine};
 use super::members::{Known, random_index};
 use super::settings::Pace;
 use super::wire::Message;
-use crate::basics::id::{AskId, Boot};
+use crate::basics::id::{AskId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -15,15 +15,15 @@ use crate::basics::time::Instant;
 #[derive(Default, Debug)]
 pub(super) struct Probes {
     /// The shuffled round-robin probe order. Members before index `next` were probed in this pass.
-    pub(super) order: Vec<Boot>,
+    pub(super) order: Vec<InstanceId>,
     next: usize,
-    pub(super) active: SortedMap<Boot, Probe>,
+    pub(super) active: SortedMap<InstanceId, Probe>,
     /// The unacknowledged direct pings and indirect ping requests, by sequence number.
     pub(super) pending: SortedMap<u64, PendingPing>,
     /// The sequence numbers of the pings sent on behalf of other members.
     pub(super) relays: SortedSet<u64>,
     /// The members that most recently sent this node a datagram, newest first.
-    pub(super) recent_senders: VecDeque<Boot>,
+    pub(super) recent_senders: VecDeque<InstanceId>,
     serial: u64,
 }
 
@@ -43,8 +43,8 @@ pub(super) struct Probe {
 /// A direct ping, or a request for an indirect ping, that awaits its `Ack`.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct PendingPing {
-    /// The instance ID of the node that must send the `Ack`. `Boot(0)` accepts any sender.
-    responder: Boot,
+    /// The instance ID of the node that must send the `Ack`. `InstanceId(0)` accepts any sender.
+    responder: InstanceId,
     at: Instant,
     purpose: PingPurpose,
 }
@@ -54,12 +54,12 @@ pub(super) enum PingPurpose {
     /// A direct probe of a member.
     Probe,
     /// An indirect probe: another node was asked to ping the given member (SWIM's ping-req).
-    Indirect(Boot),
+    Indirect(InstanceId),
     /// An indirect probe of the given member, for which the relaying node has already reported a
     /// timeout with a `Nack`.
-    Nacked(Boot),
+    Nacked(InstanceId),
     /// A ping sent on behalf of another member, in response to its ping-req.
-    OnBehalf { requester: Boot, addr: SocketAddr, seq: u64 },
+    OnBehalf { requester: InstanceId, addr: SocketAddr, seq: u64 },
     /// A discovery ping, which finds out which node is listening at an address.
     Contact,
     /// A ping that carries this node's leave announcement, so that the `Ack` confirms delivery.
@@ -76,25 +76,25 @@ impl Probe {
 impl Probes {
     /// Records that a node recently sent a datagram. Such nodes are preferred as relays for
     /// indirect probes.
-    pub(super) fn record_sender(&mut self, boot: Boot) {
-        self.recent_senders.retain(|other| *other != boot);
+    pub(super) fn record_sender(&mut self, instance: InstanceId) {
+        self.recent_senders.retain(|other| *other != instance);
         self.recent_senders.truncate(RECENT_SENDERS_MAX - 1);
-        self.recent_senders.push_front(boot);
+        self.recent_senders.push_front(instance);
     }
 
     /// Returns when the ping `seq` was sent, if it still awaits a reply from `responder`.
-    pub(super) fn sent_at(&self, seq: u64, responder: Boot) -> Option<Instant> {
+    pub(super) fn sent_at(&self, seq: u64, responder: InstanceId) -> Option<Instant> {
         let ping = self.pending.get(&seq)?;
-        [responder, Boot(0)].contains(&ping.responder).then_some(ping.at)
+        [responder, InstanceId(0)].contains(&ping.responder).then_some(ping.at)
     }
 
-    pub(super) fn forget(&mut self, boot: Boot) {
-        self.active.remove(&boot);
-        self.recent_senders.retain(|other| *other != boot);
+    pub(super) fn forget(&mut self, instance: InstanceId) {
+        self.active.remove(&instance);
+        self.recent_senders.retain(|other| *other != instance);
     }
 
     /// Records an outgoing ping or ping-req and returns its sequence number.
-    fn register(&mut self, at: Instant, responder: Boot, purpose: PingPurpose) -> u64 {
+    fn register(&mut self, at: Instant, responder: InstanceId, purpose: PingPurpose) -> u64 {
         // Evict expired and excess entries. Sequence numbers increase, so the oldest entry is
         // first.
         while let Some((_, oldest)) = self.pending.first_key_value()
@@ -117,10 +117,10 @@ impl Machine {
         self.after(Key::Period, self.settings.pace.period * (self.health + 1));
         // If no live member remains in the current pass, reshuffle and try once more.
         for _ in 0..2 {
-            while let Some(boot) = self.probes.order.get(self.probes.next).copied() {
+            while let Some(instance) = self.probes.order.get(self.probes.next).copied() {
                 self.probes.next += 1;
-                if self.members.is_live(boot) {
-                    return self.start_probe(boot);
+                if self.members.is_live(instance) {
+                    return self.start_probe(instance);
                 }
             }
             self.shuffle();
@@ -129,7 +129,7 @@ impl Machine {
 
     /// Inserts a new live member at a random position in the remaining round-robin probe order. If
     /// it is the only live member, also starts the probe and anti-entropy timers.
-    pub(super) fn add_to_round(&mut self, boot: Boot) {
+    pub(super) fn add_to_round(&mut self, instance: InstanceId) {
         if self.members.live.len() == 1 {
             let Pace { period, compare, .. } = self.settings.pace;
             self.after(Key::Period, period);
@@ -141,16 +141,16 @@ impl Machine {
             return self.shuffle();
         }
         let left = order.get(*next..).unwrap_or_default();
-        if !left.contains(&boot) {
+        if !left.contains(&instance) {
             let at = *next + random_index(&mut self.rng, left.len() + 1);
-            order.insert(at, boot);
+            order.insert(at, instance);
         }
     }
 
     /// Cancels all probes in progress without suspecting their targets.
     pub(super) fn cancel_probes(&mut self) {
-        for boot in core::mem::take(&mut self.probes.active).into_keys() {
-            self.timers.forget(Key::Probe(boot));
+        for instance in core::mem::take(&mut self.probes.active).into_keys() {
+            self.timers.forget(Key::Probe(instance));
         }
     }
 
@@ -163,10 +163,10 @@ impl Machine {
     }
 
     /// Starts a probe of a live member, unless one is in progress or the probe limit is reached.
-    pub(super) fn start_probe(&mut self, boot: Boot) {
-        let Some(known) = self.members.get(boot) else { return };
+    pub(super) fn start_probe(&mut self, instance: InstanceId) {
+        let Some(known) = self.members.get(instance) else { return };
         let full = self.probes.active.len() >= PROBES_MAX;
-        if !known.member.state.is_live() || self.probes.active.contains_key(&boot) || full {
+        if !known.member.state.is_live() || self.probes.active.contains_key(&instance) || full {
             return;
         }
         let wait = known.rtt.map_or(WAIT_MAX, |rtt| rtt * 4).clamp(WAIT_MIN, WAIT_MAX);
@@ -182,40 +182,45 @@ impl Machine {
             until: now + span * scale,
             tcp_ping: None,
         };
-        self.probes.active.insert(boot, probe);
-        self.step_probe(boot);
+        self.probes.active.insert(instance, probe);
+        self.step_probe(instance);
     }
 
     /// Advances a probe: sends the next ping, starts indirect probing, or fails the probe on
     /// timeout.
-    pub(super) fn step_probe(&mut self, boot: Boot) {
+    pub(super) fn step_probe(&mut self, instance: InstanceId) {
         let now = self.now();
-        let Some(probe) = self.probes.active.get_mut(&boot) else { return };
+        let Some(probe) = self.probes.active.get_mut(&instance) else { return };
         if probe.until <= now {
-            return self.probe_failed(boot);
+            return self.probe_failed(instance);
         }
         let pings = probe.next_ping().is_some_and(|at| at <= now);
         probe.pings += u32::from(pings);
         let start_indirect = probe.indirect_at.take_if(|at| *at <= now).is_some();
         let due =
             probe.next_ping().into_iter().chain(probe.indirect_at).fold(probe.until, Instant::min);
-        self.at(Key::Probe(boot), due);
-        if pings && let Some(known) = self.members.get(boot) {
+        self.at(Key::Probe(instance), due);
+        if pings && let Some(known) = self.members.get(instance) {
             let addr = known.member.addr;
-            self.ping(boot, addr, PingPurpose::Probe);
+            self.ping(instance, addr, PingPurpose::Probe);
         }
         if start_indirect {
-            self.probe_indirectly(boot);
+            self.probe_indirectly(instance);
         }
     }
 
     /// Sends a ping to `target` at `addr` and returns its sequence number.
-    pub(super) fn ping(&mut self, target: Boot, addr: SocketAddr, purpose: PingPurpose) -> u64 {
+    pub(super) fn ping(
+        &mut self,
+        target: InstanceId,
+        addr: SocketAddr,
+        purpose: PingPurpose,
+    ) -> u64 {
         let seq = self.probes.register(self.clock.now(), target, purpose);
         let mut packet = self.packet(target, Some(addr));
         let contact = matches!(purpose, PingPurpose::Contact);
         if contact {
-            packet.recipient = Boot(0);
+            packet.recipient = InstanceId(0);
         }
         // With encryption, a discovery ping omits this node's record. The ping is encrypted for any
         // node, and receivers ignore records in such datagrams because they may be replays.
@@ -229,7 +234,7 @@ impl Machine {
 
     /// Starts indirect probing: asks other nodes to ping the target (SWIM's ping-req), and also
     /// pings the target over TCP.
-    fn probe_indirectly(&mut self, target: Boot) {
+    fn probe_indirectly(&mut self, target: InstanceId) {
         let Some(known) = self.members.get(target) else { return };
         let addr = known.member.addr;
         let helpers = self.helpers(target);
@@ -249,7 +254,7 @@ impl Machine {
     /// Selects the helpers: the nodes that relay an indirect probe. Prefers nodes that recently
     /// sent a datagram. After an undetected mass failure, random helpers would not respond, and
     /// this node would wrongly conclude that it is unhealthy itself.
-    fn helpers(&mut self, target: Boot) -> Vec<Boot> {
+    fn helpers(&mut self, target: InstanceId) -> Vec<InstanceId> {
         let fit = |known: &Known| {
             known.member.boot != target
                 && known.member.state.is_live()
@@ -257,8 +262,8 @@ impl Machine {
                 && known.suspicion.is_none()
         };
         let recent_senders = self.probes.recent_senders.iter().copied();
-        let fits = recent_senders.filter(|boot| self.members.get(*boot).is_some_and(fit));
-        let mut helpers: Vec<Boot> = fits.take(HELPERS).collect();
+        let fits = recent_senders.filter(|instance| self.members.get(*instance).is_some_and(fit));
+        let mut helpers: Vec<InstanceId> = fits.take(HELPERS).collect();
         let missing = HELPERS - helpers.len();
         if missing > 0 {
             let rest = |known: &Known| fit(known) && !helpers.contains(&known.member.boot);
@@ -273,20 +278,20 @@ impl Machine {
         &mut self,
         from: Source,
         seq: u64,
-        target: Boot,
+        target: InstanceId,
         addr: SocketAddr,
     ) {
         let Some(back) = from.addr else { return };
         // Accept ping-reqs only from members, and only a limited number at a time, so that this
         // node cannot be used to flood an arbitrary address.
         let full = self.probes.relays.len() >= RELAYS_MAX;
-        if full || self.members.get(from.boot).is_none() {
+        if full || self.members.get(from.instance).is_none() {
             return;
         }
         let own = self.ping(
             target,
             addr,
-            PingPurpose::OnBehalf { requester: from.boot, addr: back, seq },
+            PingPurpose::OnBehalf { requester: from.instance, addr: back, seq },
         );
         self.probes.relays.insert(own);
         self.after(Key::Relay(own), RELAY_WAIT);
@@ -305,7 +310,7 @@ impl Machine {
         let PendingPing { responder, purpose: PingPurpose::Indirect(target), .. } = *ping else {
             return;
         };
-        if responder == from.boot
+        if responder == from.instance
             && let Some(probe) = self.probes.active.get_mut(&target)
         {
             // Count at most one `Nack` per ping-req.
@@ -316,7 +321,7 @@ impl Machine {
 
     pub(super) fn handle_ack(&mut self, from: Source, seq: u64) {
         let Some(ping) = self.probes.pending.get(&seq).copied() else { return };
-        if ping.responder != from.boot && ping.responder != Boot(0) {
+        if ping.responder != from.instance && ping.responder != InstanceId(0) {
             return;
         }
         self.probes.pending.remove(&seq);
@@ -327,14 +332,14 @@ impl Machine {
             matches!(ping.purpose, PingPurpose::Probe | PingPurpose::Contact | PingPurpose::Leave);
         if direct
             && from.addr.is_some()
-            && let Some(known) = self.members.get_mut(from.boot)
+            && let Some(known) = self.members.get_mut(from.instance)
         {
             known.udp_misses = 0;
             let took = self.clock.now().since(ping.at);
             known.rtt = Some(known.rtt.map_or(took, |rtt| (rtt * 7 + took) / 8));
         }
         match ping.purpose {
-            PingPurpose::Probe => self.probe_succeeded(from.boot),
+            PingPurpose::Probe => self.probe_succeeded(from.instance),
             PingPurpose::Indirect(target) | PingPurpose::Nacked(target) => {
                 self.probe_succeeded(target);
             }
@@ -344,31 +349,31 @@ impl Machine {
                 self.send_messages(requester, addr, &[Message::Ack { seq: theirs }]);
             }
             PingPurpose::Contact => self.handle_contact_ack(from),
-            PingPurpose::Leave => self.handle_leave_ack(from.boot),
+            PingPurpose::Leave => self.handle_leave_ack(from.instance),
         }
     }
 
     /// Completes a successful probe, and decrements Lifeguard's local health multiplier.
-    fn probe_succeeded(&mut self, boot: Boot) {
-        if self.probes.active.remove(&boot).is_some() {
-            self.timers.forget(Key::Probe(boot));
+    fn probe_succeeded(&mut self, instance: InstanceId) {
+        if self.probes.active.remove(&instance).is_some() {
+            self.timers.forget(Key::Probe(instance));
             self.raise_health();
         }
     }
 
     /// Completes a probe that succeeded only over TCP. Repeated occurrences mark the member as
     /// unreachable over UDP.
-    pub(super) fn probe_succeeded_over_tcp(&mut self, boot: Boot, ask: AskId) {
-        if self.probes.active.get(&boot).is_some_and(|probe| probe.tcp_ping == Some(ask)) {
-            if let Some(known) = self.members.get_mut(boot) {
+    pub(super) fn probe_succeeded_over_tcp(&mut self, instance: InstanceId, ask: AskId) {
+        if self.probes.active.get(&instance).is_some_and(|probe| probe.tcp_ping == Some(ask)) {
+            if let Some(known) = self.members.get_mut(instance) {
                 known.udp_misses = known.udp_misses.saturating_add(1);
             }
-            self.probe_succeeded(boot);
+            self.probe_succeeded(instance);
         }
     }
 
-    fn probe_failed(&mut self, boot: Boot) {
-        let Some(probe) = self.probes.active.remove(&boot) else { return };
+    fn probe_failed(&mut self, instance: InstanceId) {
+        let Some(probe) = self.probes.active.remove(&instance) else { return };
         // A `Nack` from a relaying node proves that responses reach this node, so the fault lies
         // with the target (Lifeguard). One `Nack` is enough, because the other relaying nodes may
         // be dead too.
@@ -380,12 +385,12 @@ impl Machine {
         // The target may have restarted, in which case it cannot decrypt pings that are encrypted
         // for its old instance ID. Send a discovery ping, which any node of the cluster can
         // decrypt.
-        if let Some(addr) = self.members.get(boot).map(|known| known.member.addr)
+        if let Some(addr) = self.members.get(instance).map(|known| known.member.addr)
             && self.seal.is_some()
         {
-            self.ping(boot, addr, PingPurpose::Contact);
+            self.ping(instance, addr, PingPurpose::Contact);
         }
-        self.suspect(boot);
+        self.suspect(instance);
     }
 }
 

@@ -8,7 +8,7 @@ use super::snapshots::Fetching;
 use super::table::Table;
 use super::view::Lag;
 use super::wire::Message;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -23,15 +23,15 @@ pub(super) struct Replicas {
     entries_max: usize,
     pub(super) all: Table<Entry>,
     /// The replicas that are behind and whose missing log entries are being requested.
-    behind: SortedSet<Boot>,
+    behind: SortedSet<InstanceId>,
     /// The replicas that are behind but have exhausted their retries. Requests resume when a peer
     /// advertises a higher sequence number for the log again.
-    exhausted: SortedSet<Boot>,
+    exhausted: SortedSet<InstanceId>,
     /// The snapshot fetches in progress, by log owner.
-    pub(super) fetches: SortedMap<Boot, Fetching>,
+    pub(super) fetches: SortedMap<InstanceId, Fetching>,
     /// The queued snapshot fetches, by log owner. Each value is the node to fetch from and that
     /// node's last sequence number for the log.
-    pub(super) waiting: SortedMap<Boot, (Boot, u64)>,
+    pub(super) waiting: SortedMap<InstanceId, (InstanceId, u64)>,
 }
 
 #[derive(Debug)]
@@ -58,42 +58,42 @@ impl Default for Replicas {
 }
 
 impl Replicas {
-    pub(super) fn add(&mut self, boot: Boot) {
-        if !self.all.contains(boot) {
+    pub(super) fn add(&mut self, instance: InstanceId) {
+        if !self.all.contains(instance) {
             let replica = Replica::new(RingLimits::default());
             let entry =
                 Entry { replica, request_deadline: None, goal: 0, stalled_retries: 0, retries: 0 };
-            self.all.insert(boot, entry);
+            self.all.insert(instance, entry);
         }
     }
 
     /// Removes a node's replica. Returns a change to weight 0 for each endpoint that the node
     /// served.
-    pub(super) fn remove(&mut self, boot: Boot) -> Vec<Op> {
-        self.fetches.remove(&boot);
-        self.waiting.remove(&boot);
-        self.mark_caught_up(boot);
-        let Some(entry) = self.all.remove(boot) else { return Vec::new() };
+    pub(super) fn remove(&mut self, instance: InstanceId) -> Vec<Op> {
+        self.fetches.remove(&instance);
+        self.waiting.remove(&instance);
+        self.mark_caught_up(instance);
+        let Some(entry) = self.all.remove(instance) else { return Vec::new() };
         let state = entry.replica.into_state();
         state.into_keys().map(|endpoint| Op { endpoint, weight: 0 }).collect()
     }
 
-    pub(super) fn get(&self, boot: Boot) -> Option<&Replica> {
-        self.all.get(boot).map(|entry| &entry.replica)
+    pub(super) fn get(&self, instance: InstanceId) -> Option<&Replica> {
+        self.all.get(instance).map(|entry| &entry.replica)
     }
 
     /// Marks a replica as no longer behind.
-    fn mark_caught_up(&mut self, boot: Boot) {
-        self.behind.remove(&boot);
-        self.exhausted.remove(&boot);
+    fn mark_caught_up(&mut self, instance: InstanceId) {
+        self.behind.remove(&instance);
+        self.exhausted.remove(&instance);
     }
 
     /// Marks a replica that has exhausted its retries as up to date. Called when the log's owner
     /// confirms the replica's sequence number, which proves that the higher number advertised
     /// earlier was wrong.
-    pub(super) fn settle(&mut self, boot: Boot) {
-        if self.exhausted.remove(&boot)
-            && let Some(entry) = self.all.get_mut(boot)
+    pub(super) fn settle(&mut self, instance: InstanceId) {
+        if self.exhausted.remove(&instance)
+            && let Some(entry) = self.all.get_mut(instance)
         {
             entry.goal = entry.replica.head();
         }
@@ -102,7 +102,7 @@ impl Replicas {
     /// Returns the known replication lag over all replicas.
     pub(super) fn lag(&self) -> Lag {
         let behind = self.behind.iter().chain(&self.exhausted);
-        let behind = behind.filter_map(|boot| self.all.get(*boot));
+        let behind = behind.filter_map(|instance| self.all.get(*instance));
         let missing = behind.map(|entry| entry.goal.saturating_sub(entry.replica.head()));
         missing.filter(|ops| *ops > 0).fold(Lag::default(), |lag, ops| Lag {
             logs: lag.logs + 1,
@@ -113,8 +113,8 @@ impl Replicas {
     /// Clears the deadlines of outstanding requests for log entries, so that the requests can be
     /// retried immediately.
     pub(super) fn clear_request_deadlines(&mut self) {
-        for boot in &self.behind {
-            if let Some(entry) = self.all.get_mut(*boot) {
+        for instance in &self.behind {
+            if let Some(entry) = self.all.get_mut(*instance) {
                 entry.request_deadline = None;
             }
         }
@@ -124,26 +124,34 @@ impl Replicas {
     /// replicas that already have an outstanding request or a snapshot fetch.
     pub(super) fn missing(&mut self, now: Instant, within: Duration) -> Vec<Message> {
         let (fetches, waiting, all) = (&self.fetches, &self.waiting, &mut self.all);
-        let ops = |boot: &&Boot| !fetches.contains_key(*boot) && !waiting.contains_key(*boot);
-        let ask = |boot: &Boot| all.get_mut(*boot)?.request_ops(now, *boot, within);
+        let ops = |instance: &&InstanceId| {
+            !fetches.contains_key(*instance) && !waiting.contains_key(*instance)
+        };
+        let ask =
+            |instance: &InstanceId| all.get_mut(*instance)?.request_ops(now, *instance, within);
         self.behind.iter().filter(ops).filter_map(ask).collect()
     }
 
     /// Returns the sequence number of the last entry in the replica of a node's endpoint log.
-    pub(super) fn head(&self, boot: Boot) -> Option<u64> {
-        self.get(boot).map(Replica::head)
+    pub(super) fn head(&self, instance: InstanceId) -> Option<u64> {
+        self.get(instance).map(Replica::head)
     }
 }
 
 impl Entry {
     /// Returns a request (`Want`) for the missing log entries, which times out after the duration
     /// `within`. Returns `None` while an earlier request is outstanding.
-    fn request_ops(&mut self, now: Instant, boot: Boot, within: Duration) -> Option<Message> {
+    fn request_ops(
+        &mut self,
+        now: Instant,
+        instance: InstanceId,
+        within: Duration,
+    ) -> Option<Message> {
         if self.request_deadline.is_some_and(|until| now < until) {
             return None;
         }
         self.request_deadline = Some(now + within);
-        Some(Message::Want { boot, after: self.replica.head() })
+        Some(Message::Want { boot: instance, after: self.replica.head() })
     }
 }
 
@@ -151,28 +159,29 @@ impl Machine {
     pub(super) fn handle_ops(
         &mut self,
         from: Source,
-        boot: Boot,
+        instance: InstanceId,
         first: u64,
         ops: Vec<Op>,
         reply: &mut PacketBuilder,
     ) {
-        let Some(entry) = self.replicas.all.get_mut(boot) else { return };
+        let Some(entry) = self.replicas.all.get_mut(instance) else { return };
         if entry.replica.len().saturating_add(ops.len()) > self.replicas.entries_max {
             return;
         }
         let before = entry.replica.head();
         let mut changes = Vec::new();
         if entry.replica.apply(first, ops, &mut changes).is_err() {
-            return self.want(boot, first, reply);
+            return self.want(instance, first, reply);
         }
         if entry.replica.head() > before {
             // The replica advanced, so the next request for log entries may be sent immediately.
             (entry.request_deadline, entry.stalled_retries) = (None, 0);
-            self.replica_advanced(boot, before, changes);
+            self.replica_advanced(instance, before, changes);
             // The log entries applied without a gap, so a snapshot is unnecessary. Cancel the
             // snapshot fetch, unless the entries came from the node that serves that snapshot.
-            let from_source = self.replicas.fetches.get(&boot).is_some_and(|f| f.from == from.boot);
-            if !from_source && self.replicas.fetches.remove(&boot).is_some() {
+            let from_source =
+                self.replicas.fetches.get(&instance).is_some_and(|f| f.from == from.instance);
+            if !from_source && self.replicas.fetches.remove(&instance).is_some() {
                 self.fetch_next();
             }
         }
@@ -180,31 +189,31 @@ impl Machine {
 
     /// Handles a replica that advanced past sequence number `before`: disseminates the new log
     /// entries and reports the changed endpoints.
-    pub(super) fn replica_advanced(&mut self, boot: Boot, before: u64, changes: Vec<Op>) {
-        if let Some(entry) = self.replicas.all.get_mut(boot)
+    pub(super) fn replica_advanced(&mut self, instance: InstanceId, before: u64, changes: Vec<Op>) {
+        if let Some(entry) = self.replicas.all.get_mut(instance)
             && entry.replica.head() >= entry.goal
         {
             entry.retries = 0;
-            self.replicas.mark_caught_up(boot);
+            self.replicas.mark_caught_up(instance);
         }
         self.digest = None;
-        self.spread_ops(boot, before);
+        self.spread_ops(instance, before);
         if !changes.is_empty() {
-            self.act(Action::Serves { boot, changes });
+            self.act(Action::Serves { boot: instance, changes });
         }
         self.check_ready();
     }
 
     /// Records that a peer has an endpoint log up to sequence number `goal`, and requests the
     /// missing entries unless a request is already outstanding.
-    pub(super) fn want(&mut self, boot: Boot, goal: u64, reply: &mut PacketBuilder) {
+    pub(super) fn want(&mut self, instance: InstanceId, goal: u64, reply: &mut PacketBuilder) {
         let now = self.clock.now();
         let within = self.ops_timeout(reply.to);
-        let Some(entry) = self.replicas.all.get_mut(boot) else { return };
+        let Some(entry) = self.replicas.all.get_mut(instance) else { return };
         entry.goal = entry.goal.max(goal);
-        self.replicas.exhausted.remove(&boot);
-        self.replicas.behind.insert(boot);
-        if let Some(message) = entry.request_ops(now, boot, within) {
+        self.replicas.exhausted.remove(&instance);
+        self.replicas.behind.insert(instance);
+        if let Some(message) = entry.request_ops(now, instance, within) {
             self.append(reply, &message);
         }
         self.schedule_round();
@@ -212,7 +221,7 @@ impl Machine {
 
     /// Returns the timeout for requesting log entries from the node `from`: four round-trip times,
     /// within fixed bounds.
-    pub(super) fn ops_timeout(&self, from: Boot) -> Duration {
+    pub(super) fn ops_timeout(&self, from: InstanceId) -> Duration {
         let rtt = self.members.get(from).and_then(|known| known.rtt);
         rtt.map_or(WANT_MAX, |rtt| rtt * 4).clamp(WANT_MIN, WANT_MAX)
     }
@@ -228,19 +237,19 @@ impl Machine {
             return !self.replicas.behind.is_empty();
         };
         let within = self.ops_timeout(to);
-        let behind: Vec<Boot> = self.replicas.behind.iter().take(WANTS).copied().collect();
+        let behind: Vec<InstanceId> = self.replicas.behind.iter().take(WANTS).copied().collect();
         let mut wants = Vec::new();
-        for boot in behind {
-            let Some(entry) = self.replicas.all.get_mut(boot) else { continue };
-            let want = entry.request_ops(now, boot, within);
+        for instance in behind {
+            let Some(entry) = self.replicas.all.get_mut(instance) else { continue };
+            let want = entry.request_ops(now, instance, within);
             entry.stalled_retries += u32::from(want.is_some());
             entry.retries += u32::from(want.is_some());
             if entry.stalled_retries > STALLED_RETRIES_MAX || entry.retries > RETRIES_MAX {
                 // Stop retrying, even if the log has grown meanwhile. The advertised sequence
                 // number may have been wrong. If it was correct, a peer will advertise it again.
                 (entry.stalled_retries, entry.retries) = (0, 0);
-                self.replicas.behind.remove(&boot);
-                self.replicas.exhausted.insert(boot);
+                self.replicas.behind.remove(&instance);
+                self.replicas.exhausted.insert(instance);
             }
             wants.extend(want);
         }
@@ -253,8 +262,13 @@ impl Machine {
         !self.replicas.behind.is_empty()
     }
 
-    pub(super) fn handle_ops_request(&mut self, boot: Boot, after: u64, reply: &mut PacketBuilder) {
-        for message in self.ops_after(boot, after, reply.budget()) {
+    pub(super) fn handle_ops_request(
+        &mut self,
+        instance: InstanceId,
+        after: u64,
+        reply: &mut PacketBuilder,
+    ) {
+        for message in self.ops_after(instance, after, reply.budget()) {
             self.append(reply, &message);
         }
     }
@@ -262,10 +276,10 @@ impl Machine {
     /// Returns the log entries after sequence number `after`, up to a total size of `bytes`. The
     /// entries are split into messages that each fit in a datagram. Returns a `Behind` message
     /// instead if they are no longer retained.
-    pub(super) fn ops_after(&self, boot: Boot, after: u64, bytes: usize) -> Vec<Message> {
-        let Some(replica) = self.directory(boot) else { return Vec::new() };
+    pub(super) fn ops_after(&self, instance: InstanceId, after: u64, bytes: usize) -> Vec<Message> {
+        let Some(replica) = self.directory(instance) else { return Vec::new() };
         let Ok(ops) = replica.after(after) else {
-            return alloc::vec![Message::Behind { boot, head: replica.head() }];
+            return alloc::vec![Message::Behind { boot: instance, head: replica.head() }];
         };
         let mut messages = Vec::new();
         let mut part: Vec<Op> = Vec::new();
@@ -274,7 +288,7 @@ impl Machine {
             let cost = op.wire_bytes();
             if size + cost > OPS_BYTES {
                 let ops = core::mem::take(&mut part);
-                messages.push(Message::Ops { boot, first, ops });
+                messages.push(Message::Ops { boot: instance, first, ops });
                 (first, size) = (seq, 0);
             }
             let Some(rest) = left.checked_sub(cost) else { break };
@@ -283,7 +297,7 @@ impl Machine {
             part.push(op.clone());
         }
         if !part.is_empty() {
-            messages.push(Message::Ops { boot, first, ops: part });
+            messages.push(Message::Ops { boot: instance, first, ops: part });
         }
         messages
     }
@@ -334,7 +348,7 @@ mod tests {
         let settings = Settings {
             cluster: "pico".into(),
             keys: Ring::default(),
-            boot: Boot(1),
+            boot: InstanceId(1),
             generation: 1,
             id: NodeId::parse(b"node-1").unwrap(),
             addr: ([10, 0, 0, 1], 8003).into(),
@@ -343,20 +357,20 @@ mod tests {
         };
         let mut machine = Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
         machine.replicas.entries_max = 10;
-        let (boot, id) = (Boot(2), NodeId::parse(b"node-2").unwrap());
-        machine.merge_member(&Member { boot, id, ..machine.me.clone() });
+        let (instance, id) = (InstanceId(2), NodeId::parse(b"node-2").unwrap());
+        machine.merge_member(&Member { boot: instance, id, ..machine.me.clone() });
         for first in 1..100 {
-            let mut reply = machine.packet(boot, None);
+            let mut reply = machine.packet(instance, None);
             let endpoint = alloc::format!("endpoint-{first}").parse().unwrap();
             let ops = alloc::vec![Op { endpoint, weight: 1 }];
             machine.handle_ops(
-                Source { boot, addr: None, ours: true },
-                boot,
+                Source { instance, addr: None, ours: true },
+                instance,
                 first,
                 ops,
                 &mut reply,
             );
         }
-        assert_eq!(machine.directory(boot).unwrap().len(), 10);
+        assert_eq!(machine.directory(instance).unwrap().len(), 10);
     }
 }

@@ -2,7 +2,7 @@
 
 use super::member::State;
 use super::wire::Message;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -10,7 +10,7 @@ use crate::basics::time::Instant;
 
 /// Identifies a queued membership update: the node that it is about and, for a suspicion, the node
 /// that raised it.
-type Key = (Boot, Option<Boot>);
+type Key = (InstanceId, Option<InstanceId>);
 
 /// Membership updates (rumors) waiting to be gossiped. The queue holds one update per node. A
 /// suspected node has one update for each node that suspects it.
@@ -39,7 +39,7 @@ impl Rumours {
 
     /// Queues an update about a node. A full record (`Member`) replaces all queued updates about
     /// that node. Suspicions (`Standing`) that different nodes raised are all kept.
-    pub(super) fn put(&mut self, now: Instant, about: Boot, message: &Message) {
+    pub(super) fn put(&mut self, now: Instant, about: InstanceId, message: &Message) {
         let accuser = if let Message::Standing(update) = message { Some(update.by) } else { None };
         let dead = matches!(message, Message::Member(update) if update.state == State::Dead);
         let key = (about, accuser);
@@ -65,7 +65,7 @@ impl Rumours {
     }
 
     /// Removes all queued updates about a member.
-    pub(super) fn forget(&mut self, about: Boot) {
+    pub(super) fn forget(&mut self, about: InstanceId) {
         let keys = self.all.range((about, None)..).map(|(key, _)| *key);
         for key in keys.take_while(|key| key.0 == about).collect::<Vec<_>>() {
             self.remove(key);

@@ -5,7 +5,7 @@
 
 use super::fields::Put as _;
 use super::keys::Ring;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
@@ -24,7 +24,7 @@ pub const SEALED: u8 = 2;
 pub struct Seal {
     ring: Ring,
     cluster: String,
-    me: Boot,
+    me: InstanceId,
     /// The nonce of the last datagram sent: a random prefix that is generated at startup, followed
     /// by a counter.
     nonce: Nonce,
@@ -60,7 +60,7 @@ pub enum Unopened {
 impl Seal {
     /// Creates the encryption state for the node with instance ID `me` in the named cluster.
     /// Returns `None` if the keyring is empty.
-    pub fn new(ring: &Ring, cluster: &str, me: Boot, seed: &Seed) -> Option<Self> {
+    pub fn new(ring: &Ring, cluster: &str, me: InstanceId, seed: &Seed) -> Option<Self> {
         if ring.is_empty() {
             return None;
         }
@@ -81,14 +81,14 @@ impl Seal {
     }
 
     /// Encrypts the plaintext `inside` with the primary key, for the node with instance ID `to`. If
-    /// `to` is `Boot(0)`, any node of the cluster can decrypt the datagram.
-    pub fn seal(&mut self, to: Boot, inside: &[u8]) -> Bytes {
+    /// `to` is `InstanceId(0)`, any node of the cluster can decrypt the datagram.
+    pub fn seal(&mut self, to: InstanceId, inside: &[u8]) -> Bytes {
         // At one datagram per nanosecond, the counter lasts for more than 500 years.
         let count = counter(&self.nonce).saturating_add(1);
         *self.nonce.last_chunk_mut().expect("the nonce ends with the counter") =
             count.to_be_bytes();
         let key = self.ring.first().expect("the keyring is not empty");
-        let target = u8::from(to != Boot(0));
+        let target = u8::from(to != InstanceId(0));
         let aad = &self.associated(target, to);
         let sealed = XChaCha20Poly1305::new(&(*key.bytes()).into())
             .encrypt(&XNonce::from(self.nonce), Payload { msg: inside, aad })
@@ -108,7 +108,7 @@ impl Seal {
             return Err(Unopened::Replayed);
         }
         let ours = target == 1;
-        let aad = &self.associated(target, if ours { self.me } else { Boot(0) });
+        let aad = &self.associated(target, if ours { self.me } else { InstanceId(0) });
         let open = |key: &super::keys::Key| {
             XChaCha20Poly1305::new(&(*key.bytes()).into())
                 .decrypt(&XNonce::from(nonce), Payload { msg: sealed, aad })
@@ -119,7 +119,7 @@ impl Seal {
         Ok(Opened { bytes: bytes.into(), ours })
     }
 
-    fn associated(&self, target: u8, to: Boot) -> Vec<u8> {
+    fn associated(&self, target: u8, to: InstanceId) -> Vec<u8> {
         let mut aad = BytesMut::with_capacity(self.cluster.len() + 12);
         aad.byte(SEALED).byte(target).text(&self.cluster).long(to.0);
         aad.into()

@@ -2,7 +2,7 @@
 
 use super::keys::Ring;
 use super::member::{NOTE_PROGRAM, NodeId};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
 /// The gossip configuration of one node.
@@ -14,14 +14,14 @@ use crate::basics::prelude::*;
 ///
 /// ```
 /// use pico_core::gossip::{Key, NodeId, Ring, Settings};
-/// use pico_core::id::Boot;
+/// use pico_core::id::InstanceId;
 /// use std::time::UNIX_EPOCH;
 ///
 /// # let random_number: u64 = 7;
 /// # let secret = &Key::new([7; 32]).reveal();
 /// let id = NodeId::parse(b"node-1")?;
 /// // `random_number` comes from the operating system.
-/// let instance = Boot(random_number.max(1));
+/// let instance = InstanceId(random_number.max(1));
 /// let generation = u64::try_from(UNIX_EPOCH.elapsed()?.as_millis())?;
 /// let mut settings = Settings::new(id, instance, "192.0.2.1:8004".parse()?, generation);
 ///
@@ -39,7 +39,7 @@ pub struct Settings {
     /// The keys do not protect TCP connections unless the driver encrypts those too.
     pub keys: Ring,
     /// This node's instance ID, which must not be 0.
-    pub boot: Boot,
+    pub boot: InstanceId,
     /// The node's start time, in milliseconds since the Unix epoch. A time far in the future is
     /// capped, so that a wrong clock cannot keep the node out of the cluster.
     pub generation: u64,
@@ -67,7 +67,7 @@ impl Settings {
     ///   or have port 0, so bind the port first if the system chooses its number.
     /// - `generation` is the current time, in milliseconds since the Unix epoch. Of two instances
     ///   with the same `id`, the higher generation replaces the lower. A test can count from 1.
-    pub fn new(id: NodeId, instance: Boot, addr: SocketAddr, generation: u64) -> Self {
+    pub fn new(id: NodeId, instance: InstanceId, addr: SocketAddr, generation: u64) -> Self {
         Self {
             cluster: "pico".into(),
             keys: Ring::default(),

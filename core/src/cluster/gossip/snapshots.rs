@@ -6,7 +6,7 @@ use super::directory::{Fetch, FetchLimits, Page, Step};
 use super::dispatch::PacketBuilder;
 use super::machine::Machine;
 use super::wire::Message;
-use crate::basics::id::{AskId, Boot};
+use crate::basics::id::{AskId, InstanceId};
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
 
@@ -15,7 +15,7 @@ use crate::routing::EndpointId;
 pub(super) struct Fetching {
     fetch: Fetch,
     /// The member that serves the snapshot.
-    pub(super) from: Boot,
+    pub(super) from: InstanceId,
     /// The sync request in flight. A response with another ID belongs to an abandoned fetch.
     ask: Option<AskId>,
 }
@@ -23,63 +23,65 @@ pub(super) struct Fetching {
 impl Machine {
     pub(super) fn handle_page_request(
         &mut self,
-        boot: Boot,
+        instance: InstanceId,
         after: Option<&EndpointId>,
         reply: &mut PacketBuilder,
     ) {
         if reply.is_datagram() {
             return;
         }
-        let Some(replica) = self.directory(boot) else { return };
+        let Some(replica) = self.directory(instance) else { return };
         let page = replica.page(after, PAGE_BYTES.min(reply.room().saturating_sub(64)));
         let (head, last) = (page.head, page.last);
-        self.append(reply, &Message::Page { boot, head, last, entries: page.entries });
+        self.append(reply, &Message::Page { boot: instance, head, last, entries: page.entries });
     }
 
-    /// Starts or queues a snapshot fetch for the endpoint log of the node `boot`. The snapshot is
-    /// requested from the peer `from`, which no longer retains the log entries that this node
+    /// Starts or queues a snapshot fetch for the endpoint log of the node `instance`. The snapshot
+    /// is requested from the peer `from`, which no longer retains the log entries that this node
     /// requested.
-    pub(super) fn fetch(&mut self, from: Boot, boot: Boot, head: u64) {
-        let known = self.replicas.head(boot).is_some_and(|held| held < head);
-        if !known || self.replicas.fetches.contains_key(&boot) {
+    pub(super) fn fetch(&mut self, from: InstanceId, instance: InstanceId, head: u64) {
+        let known = self.replicas.head(instance).is_some_and(|held| held < head);
+        if !known || self.replicas.fetches.contains_key(&instance) {
             return;
         }
         if self.replicas.fetches.len() >= FETCHES {
-            self.replicas.waiting.insert(boot, (from, head));
+            self.replicas.waiting.insert(instance, (from, head));
             return;
         }
         let fetch = Fetch::new(FetchLimits::default());
-        self.replicas.fetches.insert(boot, Fetching { fetch, from, ask: None });
-        self.continue_fetch(boot);
+        self.replicas.fetches.insert(instance, Fetching { fetch, from, ask: None });
+        self.continue_fetch(instance);
     }
 
     /// Starts queued snapshot fetches, up to the limit on concurrent fetches.
     pub(super) fn fetch_next(&mut self) {
         while self.replicas.fetches.len() < FETCHES {
-            let Some((boot, (from, head))) = self.replicas.waiting.pop_first() else { return };
-            self.fetch(from, boot, head);
+            let Some((instance, (from, head))) = self.replicas.waiting.pop_first() else { return };
+            self.fetch(from, instance, head);
         }
     }
 
     /// Requests the next part of a snapshot, or installs the snapshot if it is complete.
-    fn continue_fetch(&mut self, boot: Boot) {
-        let Some(Fetching { fetch, from, .. }) = self.replicas.fetches.get(&boot) else { return };
+    fn continue_fetch(&mut self, instance: InstanceId) {
+        let Some(Fetching { fetch, from, .. }) = self.replicas.fetches.get(&instance) else {
+            return;
+        };
         let from = *from;
         let message = match fetch.next() {
-            Ok(Step::Page { after }) => Message::PageWant { boot, after: after.cloned() },
-            Ok(Step::Ops { after }) => Message::Want { boot, after },
-            Ok(Step::Done) => return self.install_snapshot(boot),
+            Ok(Step::Page { after }) => Message::PageWant { boot: instance, after: after.cloned() },
+            Ok(Step::Ops { after }) => Message::Want { boot: instance, after },
+            Ok(Step::Done) => return self.install_snapshot(instance),
             Err(_) => {
-                self.replicas.fetches.remove(&boot);
+                self.replicas.fetches.remove(&instance);
                 return;
             }
         };
         let mut packet = self.packet(from, None);
         self.append(&mut packet, &message);
-        match self.send_sync(packet, SyncPurpose::Fetch(boot)) {
-            None => drop(self.replicas.fetches.remove(&boot)),
+        match self.send_sync(packet, SyncPurpose::Fetch(instance)) {
+            None => drop(self.replicas.fetches.remove(&instance)),
             ask => {
-                if let Some(fetching) = self.replicas.fetches.get_mut(&boot) {
+                if let Some(fetching) = self.replicas.fetches.get_mut(&instance) {
                     fetching.ask = ask;
                 }
             }
@@ -90,10 +92,10 @@ impl Machine {
     pub(super) fn handle_fetch_response(
         &mut self,
         ask: AskId,
-        boot: Boot,
+        instance: InstanceId,
         messages: impl Iterator<Item = Message>,
     ) {
-        let Some(fetching) = self.replicas.fetches.get_mut(&boot) else { return };
+        let Some(fetching) = self.replicas.fetches.get_mut(&instance) else { return };
         if fetching.ask != Some(ask) {
             return;
         }
@@ -101,11 +103,11 @@ impl Machine {
         for message in messages {
             let fetch = &mut fetching.fetch;
             let result = if let Message::Page { boot: of, head, last, entries } = message {
-                (of == boot).then(|| fetch.page(Page { entries, head, last }))
+                (of == instance).then(|| fetch.page(Page { entries, head, last }))
             } else if let Message::Ops { boot: of, first, ops } = message {
-                (of == boot).then(|| fetch.ops(first, ops))
+                (of == instance).then(|| fetch.ops(first, ops))
             } else if let Message::Behind { boot: of, .. } = message {
-                (of == boot).then(|| fetch.behind())
+                (of == instance).then(|| fetch.behind())
             } else {
                 None
             };
@@ -118,16 +120,16 @@ impl Machine {
             }
         }
         if progressed {
-            self.continue_fetch(boot);
+            self.continue_fetch(instance);
         } else {
-            self.replicas.fetches.remove(&boot);
+            self.replicas.fetches.remove(&instance);
         }
         self.fetch_next();
     }
 
-    fn install_snapshot(&mut self, boot: Boot) {
-        let Some(Fetching { fetch, .. }) = self.replicas.fetches.remove(&boot) else { return };
-        let Some(entry) = self.replicas.all.get_mut(boot) else { return };
+    fn install_snapshot(&mut self, instance: InstanceId) {
+        let Some(Fetching { fetch, .. }) = self.replicas.fetches.remove(&instance) else { return };
+        let Some(entry) = self.replicas.all.get_mut(instance) else { return };
         let before = entry.replica.head();
         let mut changes = Vec::new();
         if fetch.finish(&mut entry.replica, &mut changes).is_ok() {
@@ -135,7 +137,7 @@ impl Machine {
             let head = entry.replica.head();
             // Announce only the log's new sequence number, without any entries. Nodes that are
             // behind fetch their own snapshot.
-            self.replica_advanced(boot, before.max(head), changes);
+            self.replica_advanced(instance, before.max(head), changes);
         }
     }
 }

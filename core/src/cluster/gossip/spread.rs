@@ -4,7 +4,7 @@ use super::directory::Op;
 use super::dispatch::PacketBuilder;
 use super::machine::{Key, Machine};
 use super::wire::{Head, Message, Scope};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -14,12 +14,12 @@ use crate::basics::time::Instant;
 pub(super) struct Spread {
     /// The logs that have entries not yet pushed to peers, each with the sequence number that
     /// precedes those entries.
-    pub(super) unpushed: SortedMap<Boot, u64>,
+    pub(super) unpushed: SortedMap<InstanceId, u64>,
     /// The recently changed logs, whose latest sequence numbers (heads) are announced in gossip
     /// rounds.
-    pub(super) heads: SortedMap<Boot, Announcement>,
+    pub(super) heads: SortedMap<InstanceId, Announcement>,
     /// The logs that are being announced, ordered from the oldest announcement to the newest.
-    order: SortedMap<u64, Boot>,
+    order: SortedMap<u64, InstanceId>,
     serial: u64,
     pushed: Instant,
     /// When local endpoint changes were last committed to this node's log.
@@ -44,27 +44,27 @@ impl Spread {
         Self { pushed: now, committed: now, last_round: now, ..Self::default() }
     }
 
-    pub(super) fn forget(&mut self, boot: Boot) {
-        self.unpushed.remove(&boot);
-        self.forget_head(boot);
+    pub(super) fn forget(&mut self, instance: InstanceId) {
+        self.unpushed.remove(&instance);
+        self.forget_head(instance);
     }
 
-    fn forget_head(&mut self, boot: Boot) {
-        if let Some(news) = self.heads.remove(&boot) {
+    fn forget_head(&mut self, instance: InstanceId) {
+        if let Some(news) = self.heads.remove(&instance) {
             self.order.remove(&news.at);
         }
     }
 
-    fn announce(&mut self, boot: Boot, left: u64, before: u64) {
-        self.forget_head(boot);
+    fn announce(&mut self, instance: InstanceId, left: u64, before: u64) {
+        self.forget_head(instance);
         self.serial += 1;
-        self.heads.insert(boot, Announcement { at: self.serial, left, before });
-        self.order.insert(self.serial, boot);
+        self.heads.insert(instance, Announcement { at: self.serial, left, before });
+        self.order.insert(self.serial, instance);
     }
 
     /// Returns the logs whose latest sequence numbers the next gossip round announces, most
     /// recently changed first.
-    fn newest(&self) -> Vec<Boot> {
+    fn newest(&self) -> Vec<InstanceId> {
         let most = HEADS_PER_MESSAGE * HEADS_MESSAGES_MAX;
         self.order.values().rev().take(most).copied().collect()
     }
@@ -73,11 +73,11 @@ impl Spread {
 impl Machine {
     /// Schedules the dissemination of a changed log. Gossip rounds announce its latest sequence
     /// number, and its entries after sequence number `before` are pushed to peers.
-    pub(super) fn spread_ops(&mut self, boot: Boot, before: u64) {
-        self.spread.announce(boot, self.retransmit_limit(), before);
+    pub(super) fn spread_ops(&mut self, instance: InstanceId, before: u64) {
+        self.spread.announce(instance, self.retransmit_limit(), before);
         self.schedule_round();
-        if self.directory(boot).is_some_and(|replica| replica.head() > before) {
-            self.spread.unpushed.entry(boot).or_insert(before);
+        if self.directory(instance).is_some_and(|replica| replica.head() > before) {
+            self.spread.unpushed.entry(instance).or_insert(before);
             self.at(Key::Push, self.spread.pushed + self.settings.pace.push);
         }
     }
@@ -109,18 +109,18 @@ impl Machine {
     pub(super) fn round(&mut self) {
         (self.spread.last_round, self.spread.round) = (self.now(), None);
         let targets = self.members.sample(&mut self.rng, FANOUT, |known| !known.is_tcp_only());
-        for boot in &targets {
-            let Some(known) = self.members.get(*boot) else { continue };
+        for instance in &targets {
+            let Some(known) = self.members.get(*instance) else { continue };
             let addr = known.member.addr;
-            let mut packet = self.packet(*boot, Some(addr));
+            let mut packet = self.packet(*instance, Some(addr));
             self.append_log_updates(&mut packet);
             self.send_with_updates(packet);
         }
-        for boot in self.spread.newest() {
-            let Some(news) = self.spread.heads.get_mut(&boot) else { continue };
+        for instance in self.spread.newest() {
+            let Some(news) = self.spread.heads.get_mut(&instance) else { continue };
             news.left = news.left.saturating_sub(1);
             if news.left == 0 {
-                self.spread.forget_head(boot);
+                self.spread.forget_head(instance);
             }
         }
         let more = self.ping_disputed() | self.retry_op_requests();
@@ -135,7 +135,8 @@ impl Machine {
     /// Also appends the new entries of those logs if they are small.
     fn append_log_updates(&mut self, packet: &mut PacketBuilder) {
         let newest = self.spread.newest();
-        let news: Vec<Head> = newest.into_iter().filter_map(|boot| self.head_of(boot)).collect();
+        let news: Vec<Head> =
+            newest.into_iter().filter_map(|instance| self.head_of(instance)).collect();
         for heads in news.chunks(HEADS_PER_MESSAGE) {
             self.append(packet, &Message::Heads { scope: Scope::Some, heads: heads.to_vec() });
         }
@@ -169,8 +170,8 @@ impl Machine {
         let budget = self.settings.pace.push_bytes.saturating_mul(millis) / 1_000 / targets.len();
         let mut left = budget.max(crate::interface::host::DATAGRAM_MAX);
         let mut messages = Vec::new();
-        for (boot, after) in unpushed {
-            for message in self.ops_after(boot, after, left) {
+        for (instance, after) in unpushed {
+            for message in self.ops_after(instance, after, left) {
                 if let Message::Ops { ops, .. } = &message {
                     let bytes: usize = ops.iter().map(Op::wire_bytes).sum();
                     left = left.saturating_sub(bytes + OPS_HEADER);
@@ -181,10 +182,10 @@ impl Machine {
                 break;
             }
         }
-        for boot in targets {
-            let Some(known) = self.members.get(boot) else { continue };
+        for instance in targets {
+            let Some(known) = self.members.get(instance) else { continue };
             let addr = known.member.addr;
-            let mut packet = self.packet(boot, Some(addr));
+            let mut packet = self.packet(instance, Some(addr));
             packet.left = PUSH_DATAGRAMS;
             for message in &messages {
                 self.append(&mut packet, message);

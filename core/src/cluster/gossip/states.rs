@@ -6,7 +6,7 @@ use super::member::{Member, State};
 use super::members::random_index;
 use super::suspicion::{CONFIRMATIONS, Suspicion};
 use super::wire::{COUNTER_MAX, Message, Standing};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
 impl Machine {
@@ -40,7 +40,7 @@ impl Machine {
     fn handle_stale_alive(&mut self, from: Source, member: &Member, reply: &mut PacketBuilder) {
         let Some(stored) = self.members.stored_record(member) else { return };
         let refused = member.state.is_live() && stored.rank() > member.rank();
-        let (own, same) = (from.boot == member.boot, stored.boot == member.boot);
+        let (own, same) = (from.instance == member.boot, stored.boot == member.boot);
         if refused && own && !same {
             // The sender's clock moved backward, or another process uses its node ID. Send it the
             // record that takes precedence, so that it can determine which is the case.
@@ -80,7 +80,7 @@ impl Machine {
             self.confirm_gone(claim.boot, claim.incarnation, reply);
         }
         if self.members.get(claim.boot).is_none() {
-            if claim.state.is_live() && claim.boot != from.boot {
+            if claim.state.is_live() && claim.boot != from.instance {
                 self.append(reply, &Message::Who(claim.boot));
             }
             return;
@@ -103,37 +103,37 @@ impl Machine {
     /// Handles a suspicion of a node that is already recorded as `Dead` or `Left`, by replying with
     /// that state. The sender missed the update, and can now skip the rest of its suspicion
     /// timeout.
-    fn confirm_gone(&mut self, boot: Boot, incarnation: u64, reply: &mut PacketBuilder) {
-        let Some(stored) = self.members.record_of_instance(boot) else { return };
+    fn confirm_gone(&mut self, instance: InstanceId, incarnation: u64, reply: &mut PacketBuilder) {
+        let Some(stored) = self.members.record_of_instance(instance) else { return };
         let (stored, state) = (stored.incarnation, stored.state);
         if !state.is_live() && stored >= incarnation {
-            let by = if state == State::Left { boot } else { self.me.boot };
+            let by = if state == State::Left { instance } else { self.me.boot };
             self.append(
                 reply,
-                &Message::Standing(Standing { boot, incarnation: stored, state, by }),
+                &Message::Standing(Standing { boot: instance, incarnation: stored, state, by }),
             );
         }
     }
 
-    fn put(&mut self, boot: Boot, incarnation: u64, state: State) {
-        if let Some(before) = self.members.set(self.clock.now(), boot, incarnation, state) {
-            self.announce_change(boot, Some(before));
+    fn put(&mut self, instance: InstanceId, incarnation: u64, state: State) {
+        if let Some(before) = self.members.set(self.clock.now(), instance, incarnation, state) {
+            self.announce_change(instance, Some(before));
         }
     }
 
     /// Propagates a change of a member's record to the other nodes and to the parent state machine.
-    fn announce_change(&mut self, boot: Boot, before: Option<State>) {
-        let Some(known) = self.members.get(boot) else { return };
+    fn announce_change(&mut self, instance: InstanceId, before: Option<State>) {
+        let Some(known) = self.members.get(instance) else { return };
         let member = known.member.clone();
         if member.state.is_live() {
-            self.replicas.add(boot);
+            self.replicas.add(instance);
             if before.is_none_or(|state| !state.is_live()) {
-                self.add_to_round(boot);
+                self.add_to_round(instance);
             }
         } else {
-            self.drop_member_state(boot);
+            self.drop_member_state(instance);
         }
-        self.broadcast(boot, &Message::Member(member.clone()));
+        self.broadcast(instance, &Message::Member(member.clone()));
         // Do not report a change between `Dead` and `Left`, as the parent treats both as gone.
         if member.state.is_live() || before.is_none_or(State::is_live) {
             self.act(Action::Member { member, before });
@@ -142,16 +142,16 @@ impl Machine {
 
     /// Discards the timers, probe and log replica of a member that is gone, and withdraws its
     /// endpoints.
-    fn drop_member_state(&mut self, boot: Boot) {
+    fn drop_member_state(&mut self, instance: InstanceId) {
         self.digest = None;
-        self.probes.forget(boot);
-        self.timers.forget(Key::Probe(boot));
-        self.timers.forget(Key::Suspicion(boot));
-        self.spread.forget(boot);
-        let changes = self.replicas.remove(boot);
+        self.probes.forget(instance);
+        self.timers.forget(Key::Probe(instance));
+        self.timers.forget(Key::Suspicion(instance));
+        self.spread.forget(instance);
+        let changes = self.replicas.remove(instance);
         self.fetch_next();
         if !changes.is_empty() {
-            self.act(Action::Serves { boot, changes });
+            self.act(Action::Serves { boot: instance, changes });
         }
         // The initial sync no longer needs to wait for this member's log.
         self.check_ready();
@@ -177,7 +177,7 @@ impl Machine {
         }
         // Queued membership updates are sent only to live members, so reply directly to any other
         // sender.
-        if !self.members.is_live(from.boot) {
+        if !self.members.is_live(from.instance) {
             self.append(reply, &Message::Member(self.me.clone()));
         }
     }
@@ -195,32 +195,32 @@ impl Machine {
     }
 
     /// Queues a membership update for dissemination and moves the next gossip round earlier.
-    fn broadcast(&mut self, about: Boot, message: &Message) {
+    fn broadcast(&mut self, about: InstanceId, message: &Message) {
         self.digest = None;
         self.rumours.put(self.clock.now(), about, message);
         self.expedite_round();
     }
 
     /// Suspects a member after this node's probe of it failed.
-    pub(super) fn suspect(&mut self, boot: Boot) {
-        let Some(known) = self.members.get(boot) else { return };
+    pub(super) fn suspect(&mut self, instance: InstanceId) {
+        let Some(known) = self.members.get(instance) else { return };
         if known.suspicion.is_none() {
             self.counts.suspicions += 1;
         }
-        self.accuse(boot, known.member.incarnation, self.me.boot);
+        self.accuse(instance, known.member.incarnation, self.me.boot);
     }
 
     /// Records that the node `by` suspects a member of having failed. This starts a suspicion or
     /// confirms an existing one.
-    fn accuse(&mut self, boot: Boot, incarnation: u64, by: Boot) {
+    fn accuse(&mut self, instance: InstanceId, incarnation: u64, by: InstanceId) {
         let (now, size, unit) = (self.now(), self.size(), self.settings.pace.probe);
-        if !self.members.is_live(boot) {
+        if !self.members.is_live(instance) {
             // The member is recorded as dead or departed. Only the member itself raises its
             // incarnation number, so a suspicion with a higher number proves that it was alive more
             // recently.
-            self.put(boot, incarnation, State::Alive);
+            self.put(instance, incarnation, State::Alive);
         }
-        let Some(known) = self.members.get_mut(boot) else { return };
+        let Some(known) = self.members.get_mut(instance) else { return };
         if !known.member.state.is_live() || incarnation < known.member.incarnation {
             return;
         }
@@ -234,14 +234,14 @@ impl Machine {
         }
         let begin = || Box::new(Suspicion::new(now, by, size, unit));
         let until = known.suspicion.get_or_insert_with(begin).until();
-        let before = self.members.set(now, boot, incarnation, State::Suspect);
-        self.at(Key::Suspicion(boot), until);
-        let claim = Standing { boot, incarnation, state: State::Suspect, by };
-        self.broadcast(boot, &Message::Standing(claim));
+        let before = self.members.set(now, instance, incarnation, State::Suspect);
+        self.at(Key::Suspicion(instance), until);
+        let claim = Standing { boot: instance, incarnation, state: State::Suspect, by };
+        self.broadcast(instance, &Message::Standing(claim));
         if before.is_none() {
             return;
         }
-        if let Some(known) = self.members.get(boot) {
+        if let Some(known) = self.members.get(instance) {
             let member = known.member.clone();
             self.act(Action::Member { member, before });
         }
@@ -250,20 +250,20 @@ impl Machine {
         // do not count toward the size, or too few nodes would probe after a mass failure.
         let unsuspected = self.members.unsuspected() + 1;
         if by != self.me.boot && random_index(&mut self.rng, unsuspected) < 4 * CONFIRMATIONS {
-            self.start_probe(boot);
+            self.start_probe(instance);
         }
     }
 
-    pub(super) fn expire_suspicion(&mut self, boot: Boot) {
+    pub(super) fn expire_suspicion(&mut self, instance: InstanceId) {
         let now = self.now();
-        let Some(known) = self.members.get(boot) else { return };
+        let Some(known) = self.members.get(instance) else { return };
         let Some(suspicion) = &known.suspicion else { return };
         let until = suspicion.until();
         if until > now {
-            return self.at(Key::Suspicion(boot), until);
+            return self.at(Key::Suspicion(instance), until);
         }
         self.counts.deaths += 1;
-        self.put(boot, known.member.incarnation, State::Dead);
+        self.put(instance, known.member.incarnation, State::Dead);
     }
 
     /// Compensates for a stall of this node, during which it could not receive acks or refutations.
@@ -271,8 +271,9 @@ impl Machine {
     pub(super) fn handle_stall(&mut self, late: Duration) {
         self.lower_health();
         self.cancel_probes();
-        for boot in self.members.live.clone() {
-            let suspicion = self.members.get_mut(boot).and_then(|known| known.suspicion.as_mut());
+        for instance in self.members.live.clone() {
+            let suspicion =
+                self.members.get_mut(instance).and_then(|known| known.suspicion.as_mut());
             if let Some(suspicion) = suspicion {
                 suspicion.extend(late);
             }

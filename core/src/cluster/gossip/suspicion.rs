@@ -2,7 +2,7 @@
 //! confirm the suspicion.
 
 use super::scale::log10_milli;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
@@ -15,13 +15,13 @@ pub(super) struct Suspicion {
     /// The number of other nodes that must confirm the suspicion to reduce the timeout to its
     /// minimum. The node that raised the suspicion does not count.
     confirmations_needed: usize,
-    accusers: Vec<Boot>,
+    accusers: Vec<InstanceId>,
 }
 
 impl Suspicion {
     /// Starts a suspicion that the node `by` raised. `members` is the cluster size, and `unit` is
     /// the duration of one probe.
-    pub(super) fn new(now: Instant, by: Boot, members: usize, unit: Duration) -> Self {
+    pub(super) fn new(now: Instant, by: InstanceId, members: usize, unit: Duration) -> Self {
         let milli = log10_milli(members).max(1_000);
         let min = unit.saturating_mul(MIN_PROBES).saturating_mul(milli) / 1_000;
         // Two nodes cannot confirm the suspicion: the suspect, and the node that raised it.
@@ -32,7 +32,7 @@ impl Suspicion {
 
     /// Records that the node `by` confirms the suspicion. Returns `true` if the confirmation is new
     /// and shortens the timeout, in which case it should be gossiped.
-    pub(super) fn confirm(&mut self, by: Boot) -> bool {
+    pub(super) fn confirm(&mut self, by: InstanceId) -> bool {
         let new = self.accusers.len() <= self.confirmations_needed && !self.accusers.contains(&by);
         if new {
             self.accusers.push(by);
@@ -72,22 +72,22 @@ mod tests {
     #[test]
     fn each_confirmation_shortens_the_suspicion_timeout() {
         let period = Duration::from_millis(500);
-        let mut suspicion = Suspicion::new(Instant::ZERO, Boot(1), 100, period);
+        let mut suspicion = Suspicion::new(Instant::ZERO, InstanceId(1), 100, period);
         let mut before = suspicion.until();
         assert_eq!(before, Instant::ZERO + Duration::from_secs(48));
         for by in 2..=4 {
-            assert!(suspicion.confirm(Boot(by)));
-            assert!(!suspicion.confirm(Boot(by)), "an accuser counts only once");
+            assert!(suspicion.confirm(InstanceId(by)));
+            assert!(!suspicion.confirm(InstanceId(by)), "an accuser counts only once");
             assert!(suspicion.until() < before);
             before = suspicion.until();
         }
         assert_eq!(before, Instant::ZERO + Duration::from_secs(4));
-        assert!(!suspicion.confirm(Boot(5)), "confirmations beyond K are ignored");
+        assert!(!suspicion.confirm(InstanceId(5)), "confirmations beyond K are ignored");
     }
 
     #[test]
     fn two_node_cluster_uses_the_minimum_suspicion_timeout() {
-        let suspicion = Suspicion::new(Instant::ZERO, Boot(1), 2, Duration::from_millis(500));
+        let suspicion = Suspicion::new(Instant::ZERO, InstanceId(1), 2, Duration::from_millis(500));
         assert_eq!(suspicion.until(), Instant::ZERO + Duration::from_secs(2));
     }
 }

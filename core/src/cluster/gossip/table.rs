@@ -1,7 +1,7 @@
 //! A map keyed by instance ID, tuned for thousands of entries. Each packet needs several lookups of
 //! its sender or recipient.
 
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
 /// A map from instance ID to `V`, sorted by instance ID.
@@ -13,7 +13,7 @@ use crate::basics::prelude::*;
 #[derive(Debug)]
 pub(super) struct Table<V> {
     /// The sorted keys, each with the index of its slot in `values`.
-    index: Vec<(Boot, usize)>,
+    index: Vec<(InstanceId, usize)>,
     values: Vec<Option<V>>,
     /// The indexes of the vacant slots in `values`.
     free: Vec<usize>,
@@ -26,9 +26,9 @@ impl<V> Default for Table<V> {
 }
 
 impl<V> Table<V> {
-    /// Inserts a value for `boot` and returns the previous value, if any.
-    pub(super) fn insert(&mut self, boot: Boot, value: V) -> Option<V> {
-        match self.find(boot) {
+    /// Inserts a value for `instance` and returns the previous value, if any.
+    pub(super) fn insert(&mut self, instance: InstanceId, value: V) -> Option<V> {
+        match self.find(instance) {
             Ok(at) => self.value_mut(at)?.replace(value),
             Err(at) => {
                 let slot = self.free.pop().unwrap_or(self.values.len());
@@ -36,31 +36,31 @@ impl<V> Table<V> {
                     Some(free) => *free = Some(value),
                     None => self.values.push(Some(value)),
                 }
-                self.index.insert(at, (boot, slot));
+                self.index.insert(at, (instance, slot));
                 None
             }
         }
     }
 
-    pub(super) fn remove(&mut self, boot: Boot) -> Option<V> {
-        let at = self.find(boot).ok()?;
+    pub(super) fn remove(&mut self, instance: InstanceId) -> Option<V> {
+        let at = self.find(instance).ok()?;
         let value = self.value_mut(at)?.take();
         self.free.push(self.index.remove(at).1);
         value
     }
 
-    pub(super) fn get_mut(&mut self, boot: Boot) -> Option<&mut V> {
-        let at = self.find(boot).ok()?;
+    pub(super) fn get_mut(&mut self, instance: InstanceId) -> Option<&mut V> {
+        let at = self.find(instance).ok()?;
         self.value_mut(at)?.as_mut()
     }
 
-    pub(super) fn get(&self, boot: Boot) -> Option<&V> {
-        let (_, slot) = self.index.get(self.find(boot).ok()?)?;
+    pub(super) fn get(&self, instance: InstanceId) -> Option<&V> {
+        let (_, slot) = self.index.get(self.find(instance).ok()?)?;
         self.values.get(*slot)?.as_ref()
     }
 
-    pub(super) fn contains(&self, boot: Boot) -> bool {
-        self.find(boot).is_ok()
+    pub(super) fn contains(&self, instance: InstanceId) -> bool {
+        self.find(instance).is_ok()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -77,12 +77,12 @@ impl<V> Table<V> {
         self.values.get_mut(*slot)
     }
 
-    /// Returns the index of the key `boot`, or the index at which to insert it. Uses exponential
-    /// search from an interpolated starting point.
-    fn find(&self, boot: Boot) -> Result<usize, usize> {
+    /// Returns the index of the key `instance`, or the index at which to insert it. Uses
+    /// exponential search from an interpolated starting point.
+    fn find(&self, instance: InstanceId) -> Result<usize, usize> {
         let all = self.index.as_slice();
-        let is_above = |at: usize| all.get(at).is_none_or(|(other, _)| *other > boot);
-        let guess = self.guess(boot);
+        let is_above = |at: usize| all.get(at).is_none_or(|(other, _)| *other > instance);
+        let guess = self.guess(instance);
         let (mut from, mut step) = (guess, 1);
         while from > 0 && is_above(from) {
             from = from.saturating_sub(step);
@@ -94,17 +94,20 @@ impl<V> Table<V> {
             step *= 2;
         }
         let part = all.get(from..to.min(all.len())).unwrap_or_default();
-        let at = part.binary_search_by_key(&boot, |(other, _)| *other);
+        let at = part.binary_search_by_key(&instance, |(other, _)| *other);
         at.map(|at| from + at).map_err(|at| from + at)
     }
 
-    /// Estimates the index of the key `boot` by interpolation, assuming uniformly distributed keys.
-    fn guess(&self, boot: Boot) -> usize {
+    /// Estimates the index of the key `instance` by interpolation, assuming uniformly distributed
+    /// keys.
+    fn guess(&self, instance: InstanceId) -> usize {
         let len = self.index.len();
-        let first = interpolate(len, boot.0);
+        let first = interpolate(len, instance.0);
         let guess = match self.index.get(first) {
-            Some((other, _)) if *other <= boot => first + interpolate(len, boot.0 - other.0),
-            Some((other, _)) => first.saturating_sub(interpolate(len, other.0 - boot.0)),
+            Some((other, _)) if *other <= instance => {
+                first + interpolate(len, instance.0 - other.0)
+            }
+            Some((other, _)) => first.saturating_sub(interpolate(len, other.0 - instance.0)),
             None => first,
         };
         guess.min(len)
@@ -124,19 +127,19 @@ mod tests {
     use alloc::collections::BTreeMap;
 
     /// Applies the same random operations to a `Table` and a `BTreeMap` and compares the results.
-    fn compare(boots: impl Fn(u64) -> u64) {
+    fn compare(instances: impl Fn(u64) -> u64) {
         let mut rng = Seed::from_u64(1).roll();
         let mut table = Table::default();
         let mut tree = BTreeMap::new();
         for step in 0..20_000_u64 {
-            let boot = Boot(boots(rng.below(600)));
+            let instance = InstanceId(instances(rng.below(600)));
             match rng.below(5) {
-                0 | 1 => assert_eq!(table.insert(boot, step), tree.insert(boot, step)),
-                2 => assert_eq!(table.remove(boot), tree.remove(&boot)),
-                3 => assert_eq!(table.get_mut(boot), tree.get_mut(&boot)),
-                _ => assert_eq!(table.get(boot), tree.get(&boot)),
+                0 | 1 => assert_eq!(table.insert(instance, step), tree.insert(instance, step)),
+                2 => assert_eq!(table.remove(instance), tree.remove(&instance)),
+                3 => assert_eq!(table.get_mut(instance), tree.get_mut(&instance)),
+                _ => assert_eq!(table.get(instance), tree.get(&instance)),
             }
-            assert_eq!(table.contains(boot), tree.contains_key(&boot));
+            assert_eq!(table.contains(instance), tree.contains_key(&instance));
             assert_eq!(table.len(), tree.len());
         }
         assert!(table.values().eq(tree.values()));

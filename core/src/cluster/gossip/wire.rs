@@ -2,11 +2,11 @@
 
 use super::directory::Op;
 use super::fields::{
-    Put as _, address, boot, boot_or_any, counter, endpoint, long, member, ops, state,
+    Put as _, address, counter, endpoint, instance_id, instance_id_or_any, long, member, ops, state,
 };
 use super::member::{Member, State};
 use super::page;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::basics::wall::Wall;
@@ -25,8 +25,8 @@ pub enum Message {
     Ping {
         /// The sequence number, which the `Ack` echoes.
         seq: u64,
-        /// The instance ID of the node that should respond. `Boot(0)` matches any receiver.
-        target: Boot,
+        /// The instance ID of the node that should respond. `InstanceId(0)` matches any receiver.
+        target: InstanceId,
     },
     /// Acknowledges a `Ping`, or reports that the target of a `Relay` responded.
     Ack {
@@ -39,7 +39,7 @@ pub enum Message {
         /// The requester's sequence number, which the `Ack` or `Nack` echoes.
         seq: u64,
         /// The instance ID of the node to ping.
-        target: Boot,
+        target: InstanceId,
         /// The target's gossip address.
         addr: SocketAddr,
     },
@@ -54,7 +54,7 @@ pub enum Message {
     Standing(Standing),
     /// Requests the `Member` record of the node with this instance ID.
     #[doc(alias = "MemberRequest")]
-    Who(Boot),
+    Who(InstanceId),
     /// The anti-entropy digest: a hash of the sender's list of live nodes and its position in each
     /// node's endpoint log.
     #[doc(alias = "Digest")]
@@ -71,7 +71,7 @@ pub enum Message {
     /// Consecutive entries (ops) from a node's endpoint log.
     Ops {
         /// The instance ID of the node that owns the log.
-        boot: Boot,
+        boot: InstanceId,
         /// The sequence number of the first log entry.
         first: u64,
         /// The log entries, in order.
@@ -81,7 +81,7 @@ pub enum Message {
     #[doc(alias = "OpsRequest")]
     Want {
         /// The instance ID of the node that owns the log.
-        boot: Boot,
+        boot: InstanceId,
         /// Only log entries after this sequence number are requested.
         after: u64,
     },
@@ -89,7 +89,7 @@ pub enum Message {
     /// snapshot.
     Behind {
         /// The instance ID of the node that owns the log.
-        boot: Boot,
+        boot: InstanceId,
         /// The sequence number of the last log entry that the sender has.
         head: u64,
     },
@@ -97,14 +97,14 @@ pub enum Message {
     #[doc(alias = "PageRequest")]
     PageWant {
         /// The instance ID of the node that serves the endpoints.
-        boot: Boot,
+        boot: InstanceId,
         /// The page starts after this endpoint, or at the beginning if `None`.
         after: Option<EndpointId>,
     },
     /// One page of a snapshot of a member's endpoints.
     Page {
         /// The instance ID of the node that serves the endpoints.
-        boot: Boot,
+        boot: InstanceId,
         /// The sequence number of the last log entry that was applied when the page was read.
         head: u64,
         /// Whether this is the last page.
@@ -121,13 +121,13 @@ pub enum Message {
 #[doc(alias = "StateUpdate")]
 pub struct Standing {
     /// The member that the update is about.
-    pub boot: Boot,
+    pub boot: InstanceId,
     /// The incarnation number to which the update applies.
     pub incarnation: u64,
     /// The claimed state.
     pub state: State,
     /// The node that makes the claim.
-    pub by: Boot,
+    pub by: InstanceId,
 }
 
 /// Which of the sender's live members a [`Message::Heads`] lists.
@@ -159,7 +159,7 @@ impl Scope {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Head {
     /// The member's instance ID.
-    pub boot: Boot,
+    pub boot: InstanceId,
     /// The member's incarnation number.
     pub incarnation: u64,
     /// The sequence number of the last entry in the member's endpoint log.
@@ -173,7 +173,7 @@ pub struct Envelope<'a> {
     /// The cluster name.
     pub cluster: &'a str,
     /// The sender's instance ID.
-    pub from: Boot,
+    pub from: InstanceId,
 }
 
 impl Envelope<'_> {
@@ -193,20 +193,20 @@ pub fn open(bytes: &[u8]) -> Result<(Envelope<'_>, Messages<'_>), Malformed> {
     if cluster.is_empty() || cluster.len() > CLUSTER_MAX {
         return Err(Malformed);
     }
-    let from = boot(&mut cursor)?;
+    let from = instance_id(&mut cursor)?;
     Ok((Envelope { cluster, from }, Messages(cursor)))
 }
 
 /// Appends the header of a datagram that will be encrypted. This header omits the cluster name,
 /// which the encryption authenticates as associated data.
-pub fn put_inside(from: Boot, out: &mut BytesMut) {
+pub fn put_inside(from: InstanceId, out: &mut BytesMut) {
     out.put_u64(from.0);
 }
 
 /// Parses a decrypted datagram into the sender's instance ID and an iterator over the messages.
-pub fn inside(bytes: &[u8]) -> Result<(Boot, Messages<'_>), Malformed> {
+pub fn inside(bytes: &[u8]) -> Result<(InstanceId, Messages<'_>), Malformed> {
     let mut cursor = Cursor::new(bytes);
-    let from = boot(&mut cursor)?;
+    let from = instance_id(&mut cursor)?;
     Ok((from, Messages(cursor)))
 }
 
@@ -287,10 +287,10 @@ impl Message {
             Self::Relay { seq, target, addr } => (3, out.number(*seq).long(target.0).address(addr)),
             Self::Nack { seq } => (4, out.number(*seq)),
             Self::Member(member) => (5, out.member(member)),
-            Self::Standing(Standing { boot, incarnation, state, by }) => {
-                (6, out.long(boot.0).number(*incarnation).byte(state.byte()).long(by.0))
+            Self::Standing(Standing { boot: instance, incarnation, state, by }) => {
+                (6, out.long(instance.0).number(*incarnation).byte(state.byte()).long(by.0))
             }
-            Self::Who(boot) => (7, out.long(boot.0)),
+            Self::Who(instance) => (7, out.long(instance.0)),
             Self::Root(hash) => (8, out.long(*hash)),
             Self::Heads { scope, heads } => {
                 let out = heads.iter().fold(out.byte(scope.byte()), |out, head| {
@@ -298,14 +298,16 @@ impl Message {
                 });
                 (9, out)
             }
-            Self::Ops { boot, first, ops } => (10, out.long(boot.0).number(*first).ops(ops)),
-            Self::Want { boot, after } => (11, out.long(boot.0).number(*after)),
-            Self::Behind { boot, head } => (12, out.long(boot.0).number(*head)),
-            Self::PageWant { boot, after } => {
-                (13, out.long(boot.0).text(after.as_ref().map_or("", EndpointId::as_str)))
+            Self::Ops { boot: instance, first, ops } => {
+                (10, out.long(instance.0).number(*first).ops(ops))
             }
-            Self::Page { boot, head, last, entries } => {
-                page::put(out.long(boot.0).number(*head).byte(u8::from(*last)), entries);
+            Self::Want { boot: instance, after } => (11, out.long(instance.0).number(*after)),
+            Self::Behind { boot: instance, head } => (12, out.long(instance.0).number(*head)),
+            Self::PageWant { boot: instance, after } => {
+                (13, out.long(instance.0).text(after.as_ref().map_or("", EndpointId::as_str)))
+            }
+            Self::Page { boot: instance, head, last, entries } => {
+                page::put(out.long(instance.0).number(*head).byte(u8::from(*last)), entries);
                 (14, out)
             }
             Self::Joining => (15, out),
@@ -316,18 +318,22 @@ impl Message {
     /// Parses the payload of a message of type `kind`. Returns `None` for an unknown type.
     fn read(kind: u8, from: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
         Ok(Some(match kind {
-            1 => Self::Ping { seq: from.number()?, target: boot_or_any(from)? },
+            1 => Self::Ping { seq: from.number()?, target: instance_id_or_any(from)? },
             2 => Self::Ack { seq: from.number()? },
-            3 => Self::Relay { seq: from.number()?, target: boot(from)?, addr: address(from)? },
+            3 => Self::Relay {
+                seq: from.number()?,
+                target: instance_id(from)?,
+                addr: address(from)?,
+            },
             4 => Self::Nack { seq: from.number()? },
             5 => Self::Member(member(from)?),
             6 => Self::Standing(Standing {
-                boot: boot(from)?,
+                boot: instance_id(from)?,
                 incarnation: counter(from)?,
                 state: state(from)?,
-                by: boot(from)?,
+                by: instance_id(from)?,
             }),
-            7 => Self::Who(boot(from)?),
+            7 => Self::Who(instance_id(from)?),
             8 => Self::Root(long(from)?),
             9 => {
                 let byte = from.byte()?;
@@ -335,30 +341,30 @@ impl Message {
                 let scope = known.ok_or(Malformed)?;
                 let mut heads = Vec::new();
                 while !from.is_empty() {
-                    let (boot, incarnation) = (boot(from)?, counter(from)?);
-                    heads.push(Head { boot, incarnation, head: counter(from)? });
+                    let (instance, incarnation) = (instance_id(from)?, counter(from)?);
+                    heads.push(Head { boot: instance, incarnation, head: counter(from)? });
                 }
                 Self::Heads { scope, heads }
             }
             10 => {
-                let (boot, first) = (boot(from)?, counter(from)?);
+                let (instance, first) = (instance_id(from)?, counter(from)?);
                 let ops = ops(from)?;
                 let end = first.saturating_add(varint::wide(ops.len()));
                 if first == 0 || end > COUNTER_MAX {
                     return Err(Malformed);
                 }
-                Self::Ops { boot, first, ops }
+                Self::Ops { boot: instance, first, ops }
             }
-            11 => Self::Want { boot: boot(from)?, after: counter(from)? },
-            12 => Self::Behind { boot: boot(from)?, head: counter(from)? },
+            11 => Self::Want { boot: instance_id(from)?, after: counter(from)? },
+            12 => Self::Behind { boot: instance_id(from)?, head: counter(from)? },
             13 => {
-                let boot = boot(from)?;
+                let instance = instance_id(from)?;
                 let name = from.text()?;
                 let after = (!name.is_empty()).then(|| endpoint(name)).transpose()?;
-                Self::PageWant { boot, after }
+                Self::PageWant { boot: instance, after }
             }
             14 => Self::Page {
-                boot: boot(from)?,
+                boot: instance_id(from)?,
                 head: counter(from)?,
                 last: from.flag()?,
                 entries: page::read(from)?,

@@ -5,7 +5,7 @@ use super::introduction::ERRORS_MAX;
 use super::log::Log;
 use super::notice::{Notice, Progress};
 use super::{Cause, MILLIS_MAX, Millis};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{self, Cursor};
@@ -138,7 +138,7 @@ impl Log {
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let mut from = Reader::new(value)?;
         let (horizon, notice) = (from.number()?, from.list(Notice::decode)?.pop());
-        let nodes = from.list(|from| from.id().map(Boot))?;
+        let nodes = from.list(|from| from.id().map(InstanceId))?;
         let agents = from.list(|from| Agent::decode(from).map(Arc::new))?;
         let entries = from.list(|from| {
             let (node, agent) = (*from.index(&nodes)?, Arc::clone(from.index(&agents)?));
@@ -209,7 +209,7 @@ impl Entry {
         }
     }
 
-    fn decode(from: &mut Reader<'_>, node: Boot, agent: Arc<Agent>) -> Option<Self> {
+    fn decode(from: &mut Reader<'_>, node: InstanceId, agent: Arc<Agent>) -> Option<Self> {
         let kind = *Kind::ALL.get(usize::from(from.byte()?))?;
         let (serial, revision, count) = (from.number()?, from.number()?, from.number()?);
         let first: Millis = from.number()?;
@@ -272,7 +272,7 @@ impl Notice {
         Some(Self {
             version: from.number()?,
             progress: *Progress::ALL.get(usize::from(from.byte()?))?,
-            author: Boot(from.id()?),
+            author: InstanceId(from.id()?),
             created: from.number()?,
             outages: from.number()?,
             id: from.id()?,

@@ -1,7 +1,7 @@
 //! One entry in the history of an endpoint.
 
 use super::{Cause, Millis};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::protocols::rpc::Identity;
@@ -80,7 +80,7 @@ pub(super) enum Kind {
 /// A period or a series of events that one node observed. Only that node changes the entry.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Entry {
-    pub(super) node: Boot,
+    pub(super) node: InstanceId,
     /// Identifies the entry among those of its node.
     pub(super) serial: u64,
     /// Increases with each change.
@@ -113,7 +113,7 @@ pub(super) struct TokenTimes {
 
 impl Entry {
     /// Returns what identifies the entry in all versions of a record.
-    pub(super) const fn key(&self) -> (Boot, u64) {
+    pub(super) const fn key(&self) -> (InstanceId, u64) {
         (self.node, self.serial)
     }
 }

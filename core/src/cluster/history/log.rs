@@ -4,7 +4,7 @@ use super::entry::{Agent, Entry, Kind, TokenTimes};
 use super::nodes::Nodes;
 use super::notice::Notice;
 use super::{Cause, Millis, Outage, millis};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 
@@ -24,7 +24,7 @@ pub(super) struct Log {
 /// The node that changes a log, and the time of the change.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Author {
-    pub(super) node: Boot,
+    pub(super) node: InstanceId,
     pub(super) now: Millis,
     /// A number that is higher than that of any earlier change by this node.
     pub(super) serial: u64,
@@ -192,7 +192,7 @@ impl Log {
     }
 
     /// Returns which changes of this log are missing from `other`, the current record.
-    pub(super) fn missing_from(&self, other: &Self, me: Boot) -> Missing {
+    pub(super) fn missing_from(&self, other: &Self, me: InstanceId) -> Missing {
         let mut theirs: SortedMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
         let mut missing = if self.notice > other.notice { Missing::Own } else { Missing::Nothing };
         for entry in &self.entries {

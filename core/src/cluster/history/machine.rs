@@ -7,7 +7,7 @@ use super::store::{Now, REPEAT_DELAY, Store, Urgency, kind_of};
 use super::strangers::{self, Stranger, Strangers};
 use super::webhook::{Context, Delivery, Outcome, Webhook, WebhookOptions};
 use super::{Cause, Deletion, Millis, Observation, TunnelChange, Validity, millis};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
@@ -50,7 +50,7 @@ pub enum Input {
     /// A record of one of the history's kinds was added or replaced.
     Record(Record),
     /// The state of another node has changed.
-    Peer(Boot, PeerState),
+    Peer(InstanceId, PeerState),
     /// Whether any node has a tunnel for this endpoint.
     Online(EndpointId, bool),
     /// The result of the [`Action::Deliver`] for this endpoint.
@@ -91,7 +91,7 @@ pub struct History {
     pub(super) store: Store,
     pub(super) nodes: Nodes,
     /// The failures on each node that belong to no endpoint.
-    pub(super) strangers: SortedMap<Boot, Strangers>,
+    pub(super) strangers: SortedMap<InstanceId, Strangers>,
     /// The endpoints for which any node has a tunnel.
     pub(super) online: SortedSet<EndpointId>,
     /// This node's tunnels, from the oldest to the newest.
@@ -132,7 +132,7 @@ impl History {
     pub fn new(
         now: Instant,
         unix_ms: u64,
-        (me, name): (Boot, &str),
+        (me, name): (InstanceId, &str),
         options: Options,
         seed: &Seed,
     ) -> Self {
@@ -321,7 +321,7 @@ impl History {
             return Some(());
         }
         let (prefix, id) = core::str::from_utf8(&record.key).ok()?.split_once('/')?;
-        let node = Boot(u64::from_str_radix(id, 16).ok()?);
+        let node = InstanceId(u64::from_str_radix(id, 16).ok()?);
         match (prefix, node == self.nodes.me()) {
             // Another node has declared this one dead.
             (INSTANCE, true)
@@ -383,7 +383,7 @@ impl History {
         }
     }
 
-    fn write(&mut self, prefix: &str, node: Boot, (value, expires): (Vec<u8>, Millis)) {
+    fn write(&mut self, prefix: &str, node: InstanceId, (value, expires): (Vec<u8>, Millis)) {
         self.actions.push_back(Action::Write {
             kind: Kind::NODE_HISTORY,
             key: format!("{prefix}/{:016x}", node.0),

@@ -3,7 +3,7 @@
 use super::codec::{Reader, Writer, optional_cause};
 use super::entry::Entry;
 use super::{Cause, Millis};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 
@@ -69,26 +69,26 @@ impl Instance {
 /// The instances that have a record, and the other nodes that are live.
 #[derive(Debug)]
 pub(super) struct Nodes {
-    me: Boot,
+    me: InstanceId,
     pub(super) own: Instance,
-    others: SortedMap<Boot, Instance>,
+    others: SortedMap<InstanceId, Instance>,
     /// The live nodes, and since when each has been suspected.
-    live: SortedMap<Boot, Option<Millis>>,
+    live: SortedMap<InstanceId, Option<Millis>>,
 }
 
 impl Nodes {
-    pub(super) const fn new(me: Boot, own: Instance) -> Self {
+    pub(super) const fn new(me: InstanceId, own: Instance) -> Self {
         Self { me, own, others: SortedMap::new(), live: SortedMap::new() }
     }
 
-    pub(super) fn insert(&mut self, node: Boot, instance: Instance) {
+    pub(super) fn insert(&mut self, node: InstanceId, instance: Instance) {
         self.others.insert(node, instance);
     }
 
     /// Updates the state of another node. Returns its new record if that must be written.
     pub(super) fn update(
         &mut self,
-        node: Boot,
+        node: InstanceId,
         state: PeerState,
         now: Millis,
     ) -> Option<&mut Instance> {
@@ -116,7 +116,7 @@ impl Nodes {
         self.others.retain(|node, it| it.expires > now || self.live.contains_key(node));
     }
 
-    pub(super) const fn me(&self) -> Boot {
+    pub(super) const fn me(&self) -> InstanceId {
         self.me
     }
 
@@ -125,7 +125,7 @@ impl Nodes {
         self.live.len() + 1
     }
 
-    pub(super) fn name(&self, node: Boot) -> Option<&str> {
+    pub(super) fn name(&self, node: InstanceId) -> Option<&str> {
         let instance = if node == self.me { Some(&self.own) } else { self.others.get(&node) };
         instance.map(|instance| &*instance.name)
     }
@@ -137,7 +137,11 @@ impl Nodes {
     }
 
     /// Returns when and why an entry that `node` opened at `start` ended, unless the node is live.
-    pub(super) fn end_of_open(&self, node: Boot, start: Millis) -> Option<(Millis, Option<Cause>)> {
+    pub(super) fn end_of_open(
+        &self,
+        node: InstanceId,
+        start: Millis,
+    ) -> Option<(Millis, Option<Cause>)> {
         if self.is_live(node) {
             return None;
         }
@@ -145,7 +149,7 @@ impl Nodes {
         Some((seen.max(start), cause.or(Some(Cause::NodeDied))))
     }
 
-    pub(super) fn is_live(&self, node: Boot) -> bool {
+    pub(super) fn is_live(&self, node: InstanceId) -> bool {
         node == self.me || self.live.contains_key(&node)
     }
 
@@ -160,7 +164,7 @@ impl Nodes {
         let can_send = |it: &Instance| {
             it.has_webhook && it.started > 0 && it.stopped != Some(Cause::NodeDrained)
         };
-        let is_older = |node: &Boot| {
+        let is_older = |node: &InstanceId| {
             let other = self.others.get(node).filter(|other| can_send(other));
             other.is_some_and(|other| (other.started, *node) < (self.own.started, self.me))
         };

@@ -1,7 +1,7 @@
 //! The replicated state of an endpoint's latest webhook event (`spec/webhook.md`).
 
 use super::{Cause, Millis};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
 /// The latest event for an endpoint. Of two notices, the greater one is current.
@@ -12,7 +12,7 @@ pub(super) struct Notice {
     pub(super) version: u64,
     pub(super) progress: Progress,
     /// The node that created the notice.
-    pub(super) author: Boot,
+    pub(super) author: InstanceId,
     pub(super) created: Millis,
     /// The number of outages that have had a notice, including this one.
     pub(super) outages: u64,

@@ -5,7 +5,7 @@ use super::entry::{Agent, Entry, Kind, TokenTimes};
 use super::log::Log;
 use super::nodes::Nodes;
 use super::{Cause, Millis};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 
@@ -32,7 +32,7 @@ pub(super) struct Summary {
 /// The fields of an open [`Entry`] that describe its agent.
 #[derive(Debug)]
 pub(super) struct OpenEntry {
-    pub(super) node: Boot,
+    pub(super) node: InstanceId,
     pub(super) kind: Kind,
     pub(super) agent: Arc<Agent>,
     pub(super) last: Millis,

@@ -5,7 +5,7 @@ use super::record::{Kind, Record, VERSION_END};
 use super::set::{Merged, Set};
 use super::storage::{Batch, Storage};
 use super::wire::{Page, Push, Request, Summary};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::wall::Wall;
@@ -17,7 +17,7 @@ use thiserror::Error;
 #[non_exhaustive]
 pub struct Options {
     /// This node's instance ID.
-    pub boot: Boot,
+    pub instance: InstanceId,
     /// Whether traffic between nodes is encrypted. If not, records of secret kinds stay on this
     /// node.
     pub share_secrets: bool,
@@ -30,9 +30,9 @@ pub struct Options {
 }
 
 impl Options {
-    /// Returns the default settings for the instance `boot`.
-    pub const fn new(boot: Boot) -> Self {
-        Self { boot, share_secrets: false, kind_bytes: 64 << 20, reconcile: |_, _| None }
+    /// Returns the default settings for `instance`.
+    pub const fn new(instance: InstanceId) -> Self {
+        Self { instance, share_secrets: false, kind_bytes: 64 << 20, reconcile: |_, _| None }
     }
 }
 
@@ -42,11 +42,11 @@ pub enum Input {
     /// The current wall-clock time.
     Wall(Wall),
     /// A live peer advertises this summary.
-    Advertised(Boot, Summary),
+    Advertised(InstanceId, Summary),
     /// A peer has died or left.
-    PeerGone(Boot),
+    PeerGone(InstanceId),
     /// The response body for an [`Action::Pull`] to this peer, or `None` if the request failed.
-    Pulled(Boot, Option<Bytes>),
+    Pulled(InstanceId, Option<Bytes>),
     /// Records that a peer has sent unasked.
     Pushed(Push),
     /// The records of an earlier run, in the order in which they were stored.
@@ -221,7 +221,7 @@ impl Machine {
     }
 
     /// Returns the sequence number of `peer` up to which this node has pulled all changes.
-    pub(crate) fn cursor(&self, peer: Boot) -> u64 {
+    pub(crate) fn cursor(&self, peer: InstanceId) -> u64 {
         self.pulls.cursor(peer)
     }
 
@@ -343,8 +343,8 @@ impl Machine {
     }
 
     /// Encodes the changes that follow `after`, unless `from` is another instance.
-    pub(crate) fn page(&self, from: Boot, after: u64, wants: &dyn Fn(Kind) -> bool) -> Bytes {
-        if from != self.options.boot {
+    pub(crate) fn page(&self, from: InstanceId, after: u64, wants: &dyn Fn(Kind) -> bool) -> Bytes {
+        if from != self.options.instance {
             return Bytes::new();
         }
         let mut page =
@@ -368,7 +368,7 @@ impl Machine {
         self.storage.as_mut()?.flush(&self.set)
     }
 
-    fn receive_page(&mut self, now: Instant, peer: Boot, body: Option<&[u8]>) {
+    fn receive_page(&mut self, now: Instant, peer: InstanceId, body: Option<&[u8]>) {
         let page = body.and_then(|body| Page::decode(body).ok());
         let valid = self.pulls.complete(now, peer, page.as_ref());
         self.receive(now, page.filter(|_| valid).map(|page| page.records).unwrap_or_default());
@@ -401,7 +401,7 @@ impl Machine {
 
     fn start_pulls(&mut self, now: Instant) {
         self.pulls.record_digest(self.summary().digest);
-        let requests = self.pulls.start(now, self.options.boot);
+        let requests = self.pulls.start(now, self.options.instance);
         self.actions.extend(requests.into_iter().map(Action::Pull));
     }
 

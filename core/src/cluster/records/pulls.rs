@@ -2,7 +2,7 @@
 
 use super::wire::{Page, Request, Summary};
 use crate::basics::backoff::Backoff;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -11,10 +11,10 @@ use crate::basics::time::Instant;
 /// The progress of replication from each peer that advertises records.
 #[derive(Debug, Default)]
 pub(super) struct Pulls {
-    peers: SortedMap<Boot, Peer>,
+    peers: SortedMap<InstanceId, Peer>,
     /// The peers that may have changes that this node lacks.
-    ahead: SortedSet<Boot>,
-    in_flight: SortedMap<Boot, Pull>,
+    ahead: SortedSet<InstanceId>,
+    in_flight: SortedMap<InstanceId, Pull>,
     /// This node's latest digests. A peer with one of them has nothing that this node lacks.
     digests: VecDeque<u64>,
     /// When to pull all records again, because some did not fit.
@@ -49,7 +49,7 @@ enum Preview {
 }
 
 impl Peer {
-    const fn request(&self, to: Boot) -> Request {
+    const fn request(&self, to: InstanceId) -> Request {
         match self.preview {
             Preview::After(after) => Request { to, after, skips_history: true },
             Preview::NotStarted | Preview::Done => {
@@ -87,9 +87,9 @@ struct Pull {
 }
 
 impl Pulls {
-    pub(super) fn update_peer(&mut self, boot: Boot, summary: Summary) {
-        self.peers.entry(boot).or_default().summary = summary;
-        self.ahead.insert(boot);
+    pub(super) fn update_peer(&mut self, instance: InstanceId, summary: Summary) {
+        self.peers.entry(instance).or_default().summary = summary;
+        self.ahead.insert(instance);
     }
 
     /// Remembers this node's current digest.
@@ -100,9 +100,9 @@ impl Pulls {
         }
     }
 
-    pub(super) fn remove_peer(&mut self, boot: Boot) {
-        self.peers.remove(&boot);
-        self.ahead.remove(&boot);
+    pub(super) fn remove_peer(&mut self, instance: InstanceId) {
+        self.peers.remove(&instance);
+        self.ahead.remove(&instance);
     }
 
     /// Returns whether this node has caught up with every peer at least once.
@@ -112,34 +112,41 @@ impl Pulls {
 
     /// Returns whether a peer has changes that take more than one successful request to pull.
     pub(super) fn is_lagging(&self) -> bool {
-        let mut ahead = self.ahead.iter().filter_map(|boot| self.peers.get(boot));
+        let mut ahead = self.ahead.iter().filter_map(|instance| self.peers.get(instance));
         ahead.any(|peer| !peer.synced || peer.has_more || peer.failures > 0)
     }
 
-    pub(super) fn cursor(&self, boot: Boot) -> u64 {
-        self.peers.get(&boot).map_or(0, |peer| peer.cursor)
+    pub(super) fn cursor(&self, instance: InstanceId) -> u64 {
+        self.peers.get(&instance).map_or(0, |peer| peer.cursor)
     }
 
     /// Returns whether a transfer of several pages is in progress.
     pub(super) fn is_transferring(&self) -> bool {
-        self.ahead.iter().any(|boot| self.peers.get(boot).is_some_and(|peer| peer.has_more))
+        self.ahead.iter().any(|instance| self.peers.get(instance).is_some_and(|peer| peer.has_more))
     }
 
-    /// Records the result of the request to `boot`. Returns whether `page` is a valid response.
-    pub(super) fn complete(&mut self, now: Instant, boot: Boot, page: Option<&Page>) -> bool {
-        let Some(pull) = self.in_flight.remove(&boot) else {
-            debug_assert!(false, "no request to {boot:?} is in flight");
+    /// Records the result of the request to `instance`. Returns whether `page` is a valid response.
+    pub(super) fn complete(
+        &mut self,
+        now: Instant,
+        instance: InstanceId,
+        page: Option<&Page>,
+    ) -> bool {
+        let Some(pull) = self.in_flight.remove(&instance) else {
+            debug_assert!(false, "no request to {instance:?} is in flight");
             return false;
         };
-        let page = page
-            .filter(|page| page.from == boot && (page.last || page.through > pull.request.after));
+        let page = page.filter(|page| {
+            page.from == instance && (page.last || page.through > pull.request.after)
+        });
         // Keep the cursor if it was reset while the request was in flight.
-        let peer = self.peers.get_mut(&boot).filter(|peer| peer.request(boot) == pull.request);
+        let peer =
+            self.peers.get_mut(&instance).filter(|peer| peer.request(instance) == pull.request);
         match (peer, page) {
             (Some(peer), Some(page)) => {
                 peer.advance(page);
                 if page.last && !pull.request.skips_history && peer.summary == pull.summary {
-                    self.ahead.remove(&boot);
+                    self.ahead.remove(&instance);
                 }
             }
             (Some(peer), None) => {
@@ -159,14 +166,14 @@ impl Pulls {
     }
 
     /// Returns the requests to send now. `me` is this node's instance ID.
-    pub(super) fn start(&mut self, now: Instant, me: Boot) -> Vec<Request> {
+    pub(super) fn start(&mut self, now: Instant, me: InstanceId) -> Vec<Request> {
         if self.restart_at.take_if(|at| *at <= now).is_some() {
             self.peers.values_mut().for_each(|peer| peer.cursor = 0);
             self.ahead.extend(self.peers.keys().copied());
         }
         let mut candidates = Vec::new();
-        self.ahead.retain(|boot| {
-            let Some(peer) = self.peers.get_mut(boot) else { return false };
+        self.ahead.retain(|instance| {
+            let Some(peer) = self.peers.get_mut(instance) else { return false };
             if peer.summary.sequence <= peer.cursor || self.digests.contains(&peer.summary.digest) {
                 peer.cursor = peer.cursor.max(peer.summary.sequence);
                 (peer.synced, peer.has_more, peer.preview) = (true, false, Preview::NotStarted);
@@ -175,20 +182,20 @@ impl Pulls {
             // Prefer reliable peers, then the shortest transfer, which continues one in progress.
             // The XOR makes different nodes choose different peers.
             let missing = peer.summary.sequence - peer.cursor;
-            candidates.push(((peer.failures, missing, boot.0 ^ me.0), *boot));
+            candidates.push(((peer.failures, missing, instance.0 ^ me.0), *instance));
             true
         });
         candidates.sort_unstable();
         self.next_start = None;
-        candidates.into_iter().filter_map(|(_, boot)| self.try_start(now, boot)).collect()
+        candidates.into_iter().filter_map(|(_, instance)| self.try_start(now, instance)).collect()
     }
 
-    fn try_start(&mut self, now: Instant, boot: Boot) -> Option<Request> {
-        if self.in_flight.len() >= PULLS_MAX || self.in_flight.contains_key(&boot) {
+    fn try_start(&mut self, now: Instant, instance: InstanceId) -> Option<Request> {
+        if self.in_flight.len() >= PULLS_MAX || self.in_flight.contains_key(&instance) {
             return None;
         }
-        let peer = self.peers.get(&boot)?;
-        let (summary, retry_at, request) = (peer.summary, peer.retry_at, peer.request(boot));
+        let peer = self.peers.get(&instance)?;
+        let (summary, retry_at, request) = (peer.summary, peer.retry_at, peer.request(instance));
         // Peers with the same digest have the same records, so ask only one unless it is slow.
         let same = self.in_flight.values().filter(|pull| pull.summary.digest == summary.digest);
         let start = same.map(|pull| pull.hedge_at).chain(retry_at).max();
@@ -196,7 +203,7 @@ impl Pulls {
             self.next_start = Some(self.next_start.map_or(start, |next| next.min(start)));
             return None;
         }
-        self.in_flight.insert(boot, Pull { request, summary, hedge_at: now + HEDGE_DELAY });
+        self.in_flight.insert(instance, Pull { request, summary, hedge_at: now + HEDGE_DELAY });
         Some(request)
     }
 

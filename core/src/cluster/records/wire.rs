@@ -1,7 +1,7 @@
 //! The messages that replicate records (`spec/records.md`).
 
 use super::record::Record;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::{self, Cursor};
 use crate::cluster::gossip::Malformed;
@@ -19,7 +19,7 @@ pub struct Summary {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Request {
     /// The instance whose sequence numbers `after` refers to.
-    pub to: Boot,
+    pub to: InstanceId,
     /// The sequence number up to which the requester has all changes.
     pub after: u64,
     /// Whether to leave out the history.
@@ -56,7 +56,7 @@ impl Request {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Page {
     /// The instance that responds.
-    pub from: Boot,
+    pub from: InstanceId,
     /// The sequence number up to which the page contains all requested changes.
     pub through: u64,
     /// Whether the responder has no later changes.
@@ -109,11 +109,11 @@ impl Push {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct TurnRequest {
     /// The instance that asks.
-    pub from: Boot,
+    pub from: InstanceId,
     /// The position in the queue. The lower instance ID goes first among equal tickets.
     pub ticket: u64,
     /// The instance whose sequence numbers `after` refers to.
-    pub to: Boot,
+    pub to: InstanceId,
     /// The sequence number up to which the requester has all objects.
     pub after: u64,
 }
@@ -130,22 +130,22 @@ impl TurnRequest {
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let (to, after, mut rest) = decode_header(TURN_TAG, body)?;
-        let (from, ticket) = (Boot(u64::from_be_bytes(rest.array()?)), rest.number()?);
+        let (from, ticket) = (InstanceId(u64::from_be_bytes(rest.array()?)), rest.number()?);
         rest.finish()?;
         Ok(Self { from, ticket, to, after })
     }
 }
 
-fn encode_header(tag: u8, instance: Boot, sequence: u64) -> Vec<u8> {
+fn encode_header(tag: u8, instance: InstanceId, sequence: u64) -> Vec<u8> {
     let mut out = Vec::from([tag]);
     out.extend(instance.0.to_be_bytes());
     varint::put(&mut out, sequence);
     out
 }
 
-fn decode_header(tag: u8, body: &[u8]) -> Result<(Boot, u64, Cursor<'_>), Malformed> {
+fn decode_header(tag: u8, body: &[u8]) -> Result<(InstanceId, u64, Cursor<'_>), Malformed> {
     let mut rest = Cursor::new(body.strip_prefix(&[tag]).ok_or(Malformed)?);
-    Ok((Boot(u64::from_be_bytes(rest.array()?)), rest.number()?, rest))
+    Ok((InstanceId(u64::from_be_bytes(rest.array()?)), rest.number()?, rest))
 }
 
 /// The first byte of a request or page. Gossip packets start with 1, and sealed datagrams with 2.

@@ -81,7 +81,7 @@ pub use crate::protocols::bearer::Token;
 pub use machine::Machine;
 pub use word::{Reset, Word};
 
-use crate::basics::id::{Boot, StreamId};
+use crate::basics::id::{InstanceId, StreamId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
@@ -159,7 +159,7 @@ pub enum Input<T> {
     Paused(bool),
     /// Asks the agent to open (`true`) or close (`false`) a shortcut: a direct tunnel to the given
     /// entry node, which saves the hop between two nodes. Older peers skip this frame.
-    Shortcut(Boot, bool),
+    Shortcut(InstanceId, bool),
     /// The connection was lost. Resets every call with this reason, then emits `Closed`.
     Lost(Reason),
 }
@@ -205,7 +205,7 @@ pub enum Action<T> {
     Paused(bool),
     /// The peer asks this agent to open (`true`) or close (`false`) a shortcut: a direct tunnel to
     /// the given entry node.
-    Shortcut(Boot, bool),
+    Shortcut(InstanceId, bool),
     /// Close the connection with this reason: the peer violated the protocol or timed out, or the
     /// connection was lost. This is the last action, and every call has already been reset.
     Closed(Reason),

@@ -5,7 +5,7 @@ use super::machine::{ConnectionState, Drain, Machine};
 use super::outgoing::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
 use super::{Action, Reset, Word, block, hello};
-use crate::basics::id::{Boot, StreamId};
+use crate::basics::id::{InstanceId, StreamId};
 use crate::basics::outbox::split_front;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -309,9 +309,11 @@ impl<T: Copy> Machine<T> {
     }
 
     fn shortcut(&mut self, payload: &[u8]) -> Result<(), Reason> {
-        let (boot, rest) = payload.split_first_chunk().ok_or(Reason::BadFrame)?;
-        self.actions
-            .push_back(Action::Shortcut(Boot(u64::from_be_bytes(*boot)), parse_bool(rest)?));
+        let (instance, rest) = payload.split_first_chunk().ok_or(Reason::BadFrame)?;
+        self.actions.push_back(Action::Shortcut(
+            InstanceId(u64::from_be_bytes(*instance)),
+            parse_bool(rest)?,
+        ));
         Ok(())
     }
 

@@ -1,25 +1,25 @@
 //! The `x-pico-node` handshake header, which carries a node's instance ID.
 
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 
 /// Reads the instance ID from the `x-pico-node` header, which must occur exactly once.
-pub(crate) fn read_boot(fields: &Fields) -> Option<Boot> {
-    parse_boot(fields.only(NODE)?)
+pub(crate) fn read_instance_id(fields: &Fields) -> Option<InstanceId> {
+    parse_instance_id(fields.only(NODE)?)
 }
 
 /// Parses a nonzero instance ID from exactly 16 lowercase hexadecimal digits.
-pub(super) fn parse_boot(value: &[u8]) -> Option<Boot> {
+pub(super) fn parse_instance_id(value: &[u8]) -> Option<InstanceId> {
     let digits = core::str::from_utf8(value).ok().filter(|text| text.len() == 16)?;
     let plain = digits.bytes().all(|digit| matches!(digit, b'0'..=b'9' | b'a'..=b'f'));
     let number = u64::from_str_radix(digits, 16).ok().filter(|number| plain && *number != 0)?;
-    Some(Boot(number))
+    Some(InstanceId(number))
 }
 
 /// Adds the `x-pico-node` header with the sender's instance ID.
-pub(crate) fn push_boot(fields: &mut Fields, boot: Boot) {
-    fields.push(NODE.as_bytes(), String::as_bytes(&format!("{:016x}", boot.0)));
+pub(crate) fn push_instance_id(fields: &mut Fields, instance: InstanceId) {
+    fields.push(NODE.as_bytes(), String::as_bytes(&format!("{:016x}", instance.0)));
 }
 
 /// The name of the header in which a node sends its instance ID.

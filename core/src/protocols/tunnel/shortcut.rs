@@ -1,8 +1,8 @@
 //! The handshake headers that request and grant a shortcut: a direct tunnel from an agent to an
 //! entry node (`spec/shortcuts.md`).
 
-use super::node::parse_boot;
-use crate::basics::id::Boot;
+use super::node::parse_instance_id;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 
@@ -11,9 +11,9 @@ use crate::protocols::head::Fields;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct ShortcutField {
     /// The instance ID of the entry node, to which the agent wants a direct tunnel.
-    pub(crate) first: Boot,
+    pub(crate) first: InstanceId,
     /// The instance ID of the owning node, which holds the agent's regular tunnel.
-    pub(crate) holder: Boot,
+    pub(crate) holder: InstanceId,
     /// Whether the owning node may relay (splice) the connection's bytes to the entry node, if the
     /// agent reaches the owning node instead.
     pub(crate) splice: bool,
@@ -23,7 +23,8 @@ impl ShortcutField {
     /// Parses the shortcut header. Returns `None` if it is missing or malformed.
     pub(crate) fn read(fields: &Fields) -> Option<Self> {
         let mut words = fields.get(NAME)?.splitn(3, |byte| *byte == b' ');
-        let (first, holder) = (parse_boot(words.next()?)?, parse_boot(words.next()?)?);
+        let (first, holder) =
+            (parse_instance_id(words.next()?)?, parse_instance_id(words.next()?)?);
         let splice = words.next();
         let fits = first != holder && matches!(splice, None | Some(b"splice"));
         fits.then_some(Self { first, holder, splice: splice.is_some() })

@@ -19,7 +19,7 @@ pub(crate) use body::Body;
 pub(crate) use record::{Outcome, Record, is_open_ended, path};
 pub(crate) use remainder::Remainder;
 
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -41,7 +41,7 @@ pub(crate) struct Call {
     caller: Caller,
     stage: Stage,
     /// The node that this call bypasses, if its target is a substitute for that node.
-    holder: Option<Boot>,
+    holder: Option<InstanceId>,
     /// The endpoint and request head, kept while a retry is possible.
     retry_request: Option<(RouteKey, RequestHead)>,
     /// The number of times that the call was retried because a target refused to start it.
@@ -137,7 +137,7 @@ pub(crate) enum Action {
 pub(crate) struct Placement {
     pub(crate) place: Place,
     /// The node that was chosen as the upstream, if `place` is a local substitute for that node.
-    pub(crate) holder: Option<Boot>,
+    pub(crate) holder: Option<InstanceId>,
     pub(crate) endpoint: RouteKey,
     pub(crate) head: RequestHead,
 }

@@ -1,7 +1,7 @@
 //! Decides whether to retry a failed call, and otherwise which error to return to the client.
 
 use super::{Action, Call, Caller, Response, Stage};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -42,7 +42,7 @@ impl Failed {
     }
 
     /// Classifies a failure on a target that substitutes for the node `holder`.
-    fn tried_on_substitute(self, holder: Boot) -> Tried {
+    fn tried_on_substitute(self, holder: InstanceId) -> Tried {
         // A lost tunnel or an unreachable service also counts against the bypassed node. That node
         // leads to the same service, and may be the reason that the substitute broke.
         let shared = self.is_cut_off()
@@ -140,7 +140,7 @@ impl Call {
 
     /// If the call is being retried because a substitute was lost, returns the node that it
     /// bypassed. The fault may lie with the agent, that node, or the substitute alone.
-    pub(crate) fn holder_of_lost_substitute(&self) -> Option<Boot> {
+    pub(crate) fn holder_of_lost_substitute(&self) -> Option<InstanceId> {
         self.holder
             .filter(|_| matches!(self.stage, Stage::Seeking(Some(failed)) if failed.is_cut_off()))
     }

@@ -1,7 +1,7 @@
 //! What a client's call contributes to the traffic statistics (`spec/traffic.md`).
 
 use super::{Call, Response};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -60,7 +60,7 @@ impl Trail {
         self.is_hidden = true;
     }
 
-    pub(super) fn begin_attempt(&mut self, now: Instant, place: Place, holder: Option<Boot>) {
+    pub(super) fn begin_attempt(&mut self, now: Instant, place: Place, holder: Option<InstanceId>) {
         let previous = self.attempt.replace(Attempt { place, holder, began: now, reset: None });
         if let Some(previous) = previous.filter(|_| self.earlier.len() < ATTEMPTS_MAX) {
             self.earlier.push(previous);

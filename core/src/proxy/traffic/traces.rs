@@ -4,7 +4,7 @@ use super::{Cause, Diagnosis};
 use crate::access::auth::invite::contains_invite;
 use crate::access::auth::jwt::contains_jwt;
 use crate::access::private_link::redact_key;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::occupancy::Occupancy;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -44,7 +44,7 @@ pub(crate) struct Trace {
 pub(crate) struct Attempt {
     pub(crate) place: Place,
     /// The node that the attempt bypassed, if `place` is a shortcut.
-    pub(crate) holder: Option<Boot>,
+    pub(crate) holder: Option<InstanceId>,
     pub(crate) began: Instant,
     /// When and why the target reset the attempt.
     pub(crate) reset: Option<(Instant, Reason)>,

@@ -2,7 +2,7 @@
 //! merges the parts.
 
 use super::{Operation, Request, RequestId, Response};
-use crate::basics::id::{Boot, WorkerId};
+use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -29,7 +29,7 @@ pub(in crate::server) struct Queries {
 }
 
 /// The name, instance ID, gossip address and state of another node.
-pub(in crate::server) type Member = (String, Boot, SocketAddr, State);
+pub(in crate::server) type Member = (String, InstanceId, SocketAddr, State);
 
 /// An input to [`Queries`]. A number identifies the query.
 #[derive(Debug)]
@@ -162,12 +162,12 @@ impl Queries {
         let reserved = query.request.charged_tenant().map_or(0, |_| REQUESTS_MAX / 2);
         while self.requests + reserved < REQUESTS_MAX
             && query.asked.len() < REQUESTS_PER_QUERY
-            && let Some((node, boot, addr, state)) = query.queued.pop_front()
+            && let Some((node, instance, addr, state)) = query.queued.pop_front()
         {
             // A node that has probably failed must not delay every query by the full timeout.
             let soon = now + self.config.limits.status_timeout;
             let due = if state == State::Suspect { soon.min(query.due) } else { query.due };
-            query.asked.insert(node.clone(), (node.clone(), boot, addr, state));
+            query.asked.insert(node.clone(), (node.clone(), instance, addr, state));
             self.requests += 1;
             let fallback = query.fallbacks.get(&node).and_then(|at| query.job.fallback_target(*at));
             let target = fallback.unwrap_or_else(|| query.job.peer_target());

@@ -77,7 +77,7 @@ impl Admission {
         }
         let mut answer = self.tunnel(request)?;
         if !self.is_standalone() {
-            node::push_boot(&mut answer.fields, self.config.instance_id);
+            node::push_instance_id(&mut answer.fields, self.config.instance_id);
         }
         let shortcut = shortcuts::granted(&self.config, &request.head.fields);
         let shortcut = shortcut.filter(|_| key.protocol == Protocol::Http);

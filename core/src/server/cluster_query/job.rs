@@ -2,7 +2,7 @@
 
 use super::response::{self, Json, Missing, NodePart};
 use super::{ClusterQuery, Context, PART_PREFIX, Parameters, Refusal, percent_decoded};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::api::Absence;
@@ -153,7 +153,7 @@ pub(in crate::server) trait AnyQuery: Any + Debug + Send + Sync {
     /// Adds the part in the response of the instance `from`. Fails if any of that part is missing.
     fn merge_json(
         &mut self,
-        from: Boot,
+        from: InstanceId,
         fallback: Option<usize>,
         json: &[u8],
     ) -> Result<(), Absence>;
@@ -191,7 +191,7 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
 
     fn merge_json(
         &mut self,
-        from: Boot,
+        from: InstanceId,
         fallback: Option<usize>,
         json: &[u8],
     ) -> Result<(), Absence> {
@@ -201,7 +201,7 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         };
         let other = other.ok_or(Absence::Failed)?;
         // Another node can take over the address of a member that has not been declared dead yet.
-        if other.boot.is_some_and(|boot| boot != from.0) {
+        if other.boot.is_some_and(|instance| instance != from.0) {
             return Err(Absence::Unreachable);
         }
         self.0.merge(&mut self.1, other.part);
@@ -211,8 +211,12 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
     fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json {
         let (query, part) = *self;
         if cx.request.is_from_peer() {
-            let boot = node.gossip().map(|gossip| gossip.me().boot.0);
-            return response::to_peer(&NodePart { boot, complete: missing.is_empty(), part });
+            let instance = node.gossip().map(|gossip| gossip.me().boot.0);
+            return response::to_peer(&NodePart {
+                boot: instance,
+                complete: missing.is_empty(),
+                part,
+            });
         }
         response::to_operator(cx, missing, query.finish(node, cx, part))
     }

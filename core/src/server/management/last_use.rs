@@ -3,7 +3,7 @@
 //! Rewriting a time for every open tunnel would flood the cluster. A record instead names a node
 //! that holds such a tunnel, and counts as current for as long as that node is alive.
 
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
@@ -27,7 +27,7 @@ pub(in crate::server) struct LastUse {
 }
 
 /// This node and the other live nodes.
-type Nodes<'a> = (Boot, &'a Peers);
+type Nodes<'a> = (InstanceId, &'a Peers);
 
 /// The value of a record.
 #[derive(Default, Serialize, Deserialize)]
@@ -73,7 +73,7 @@ impl LastUse {
         if self.write_due.take_if(|due| *due <= now).is_none() {
             return;
         }
-        let (Boot(me), unix) = (nodes.0, records.wall().as_unix());
+        let (InstanceId(me), unix) = (nodes.0, records.wall().as_unix());
         for (key, age) in core::iter::from_fn(|| self.unchecked.pop_first()).take(BATCH_MAX) {
             let holder = self.held.contains(&key).then_some(me);
             let new = Stored { time: unix.saturating_sub(age), holder };
@@ -110,7 +110,8 @@ impl Stored {
     fn read(records: &records::Machine, key: &str, (me, peers): Nodes<'_>) -> Option<Self> {
         let record = records.record(Kind::USAGE, record_key(key).as_bytes())?;
         let Self { time, holder } = serde_json::from_slice(record.value.as_ref()?).ok()?;
-        let holder = holder.filter(|node| Boot(*node) == me || peers.contains_key(&Boot(*node)));
+        let holder =
+            holder.filter(|node| InstanceId(*node) == me || peers.contains_key(&InstanceId(*node)));
         Some(Self { time, holder })
     }
 }

@@ -3,7 +3,7 @@
 use super::peers::Peers;
 use super::{Command, Error, Output, TURNS_SINCE, Transaction, audit};
 use crate::access::auth::{self, Revocation};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::time::Instant;
@@ -82,7 +82,7 @@ impl Management {
         let mut index = Index::new(config.token_ports.contains(&Port::Proxy));
         let has_objects = config.has_stored_objects();
         index.set_pending(has_objects);
-        let Boot(instance) = config.instance_id;
+        let InstanceId(instance) = config.instance_id;
         Self {
             index,
             domains: Checker::new(config, seed),

@@ -1,16 +1,16 @@
 //! Which other nodes enforce managed objects, according to gossip (`spec/objects.md`).
 
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::sorted_map::SortedMap;
 use crate::routing;
 use crate::server::directory_entry::Support;
 
 /// The advertisements of the live nodes.
 #[derive(Default, Debug)]
-pub(in crate::server) struct Peers(SortedMap<Boot, Support>);
+pub(in crate::server) struct Peers(SortedMap<InstanceId, Support>);
 
 impl Peers {
-    pub(in crate::server) fn update(&mut self, node: Boot, support: Option<Support>) {
+    pub(in crate::server) fn update(&mut self, node: InstanceId, support: Option<Support>) {
         self.0.set(node, support);
     }
 
@@ -22,7 +22,7 @@ impl Peers {
         live.iter().filter(|(node, _)| !self.supports(**node)).map(|(_, peer)| peer.id.as_str())
     }
 
-    pub(in crate::server) fn supports(&self, node: Boot) -> bool {
+    pub(in crate::server) fn supports(&self, node: InstanceId) -> bool {
         self.0.contains_key(&node)
     }
 

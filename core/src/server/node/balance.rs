@@ -1,7 +1,7 @@
 //! Rebalancing: decides whether this node holds more than its share of the cluster's upstreams, and
 //! how many of them should move.
 
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::sorted_map::SortedMap;
@@ -19,7 +19,7 @@ use crate::server::config::Rebalance;
 pub(super) struct Balance {
     settings: Rebalance,
     own: u64,
-    others: SortedMap<Boot, u64>,
+    others: SortedMap<InstanceId, u64>,
     /// The number of tunnels on each worker.
     tunnels: Vec<u64>,
     /// Recent batches of upstreams that were asked to move and may still be moving.
@@ -33,7 +33,7 @@ pub(super) struct Balance {
     /// The high-water mark of the upstreams on the nodes that are far below their share. In a large
     /// cluster, it shows an effect that this node's own count hides, because agents also move here.
     filled: u64,
-    peers: SortedSet<Boot>,
+    peers: SortedSet<InstanceId>,
     /// When another node last joined the cluster.
     joined: Option<Instant>,
     next: Option<Instant>,
@@ -102,11 +102,11 @@ impl Balance {
                     *tunnels = (*tunnels + after.min(1)).saturating_sub(before.min(1));
                 }
             }
-            Place::Node(boot) => {
-                let held = self.others.entry(boot).or_default();
+            Place::Node(instance) => {
+                let held = self.others.entry(instance).or_default();
                 *held = (*held + after).saturating_sub(before);
                 if *held == 0 {
-                    self.others.remove(&boot);
+                    self.others.remove(&instance);
                 }
             }
         }
@@ -114,7 +114,7 @@ impl Balance {
 
     /// Handles a change of the cluster's members. A new node ends a pause, because agents may be
     /// able to reach it.
-    pub(super) fn set_peers(&mut self, now: Instant, peers: SortedSet<Boot>) {
+    pub(super) fn set_peers(&mut self, now: Instant, peers: SortedSet<InstanceId>) {
         if !peers.iter().all(|peer| self.peers.contains(peer)) {
             self.joined = Some(now);
             self.next = self.next.map(|next| next.min(now + CHECK_INTERVAL));
@@ -144,14 +144,14 @@ impl Balance {
     pub(super) fn check_balance(
         &mut self,
         now: Instant,
-        others: impl Iterator<Item = Boot>,
+        others: impl Iterator<Item = InstanceId>,
     ) -> Option<Surplus> {
         if self.next.is_none_or(|next| now < next) {
             return None;
         }
         self.next = Some(now + CHECK_INTERVAL);
         let held: Vec<_> =
-            others.map(|boot| self.others.get(&boot).copied().unwrap_or(0)).collect();
+            others.map(|instance| self.others.get(&instance).copied().unwrap_or(0)).collect();
         let (nodes, all) =
             held.iter().fold((1, self.own), |(nodes, all), held| (nodes + 1, all + held));
         let share = all.div_ceil(nodes);

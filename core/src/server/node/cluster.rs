@@ -3,7 +3,7 @@
 
 use super::peer_request::{PeerRequest, Progress, Purpose};
 use super::seeds::{Seeds, WARN_MIN};
-use crate::basics::id::{AskId, Boot, ConnId, ConnIds, ConnMap, Side, WorkerId};
+use crate::basics::id::{AskId, ConnId, ConnIds, ConnMap, InstanceId, Side, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
@@ -67,7 +67,7 @@ pub(super) struct Cluster {
 #[derive(Debug)]
 pub(super) enum Event {
     /// Another node's directory has changed.
-    Entry(Boot, DirectoryEntry),
+    Entry(InstanceId, DirectoryEntry),
     /// An input for the node's records.
     Records(records::Input),
     /// The response body for a request for the turn, unless the request failed.
@@ -128,9 +128,9 @@ impl Cluster {
     }
 
     /// Iterates over the healthy other nodes.
-    pub(super) fn healthy_peers(&self) -> impl Iterator<Item = Boot> {
-        let healthy_peers = |(_, peer): &(&Boot, &Peer)| peer.standing == PeerHealth::Alive;
-        self.peers.iter().filter(healthy_peers).map(|(boot, _)| *boot)
+    pub(super) fn healthy_peers(&self) -> impl Iterator<Item = InstanceId> {
+        let healthy_peers = |(_, peer): &(&InstanceId, &Peer)| peer.standing == PeerHealth::Alive;
+        self.peers.iter().filter(healthy_peers).map(|(instance, _)| *instance)
     }
 
     /// Handles a gossip sync request from another node. `by` identifies the worker and connection
@@ -312,11 +312,11 @@ impl Cluster {
                     }
                     events.push(Event::Member(member));
                 }
-                gossip::Action::Serves { boot, changes } => {
+                gossip::Action::Serves { boot: instance, changes } => {
                     for entry in changes.into_iter().filter_map(DirectoryEntry::decode) {
                         self.peers_have_records |=
                             matches!(entry, DirectoryEntry::Records(_, true));
-                        events.push(Event::Entry(boot, entry));
+                        events.push(Event::Entry(instance, entry));
                     }
                 }
                 gossip::Action::Ready { complete } if self.peers_have_records => {

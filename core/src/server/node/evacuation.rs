@@ -6,7 +6,7 @@
 
 use super::balance::local;
 use super::move_pacer::MovePacer;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -25,7 +25,7 @@ pub(super) struct Evacuation {
     /// The number of endpoints that have stopped depending on this node.
     moved: usize,
     /// The other nodes whose tunnels replace this node's.
-    alive: SortedSet<Boot>,
+    alive: SortedSet<InstanceId>,
     /// Whether another node stays. A suspected node counts, because it may only be busy.
     has_destination: bool,
     /// When `dependent` last changed or an endpoint gained a tunnel on another node.
@@ -73,7 +73,7 @@ impl Evacuation {
     pub(super) fn set_peers(&mut self, now: Instant, routes: &Routes, peers: &Peers) {
         self.has_destination = peers.values().any(|peer| peer.standing != PeerHealth::Leaving);
         let alive = peers.iter().filter(|(_, peer)| peer.standing == PeerHealth::Alive);
-        let alive: SortedSet<_> = alive.map(|(boot, _)| *boot).collect();
+        let alive: SortedSet<_> = alive.map(|(instance, _)| *instance).collect();
         if alive != self.alive {
             self.alive = alive;
             for endpoint in self.endpoints.keys().cloned().collect::<Vec<_>>() {
@@ -89,8 +89,10 @@ impl Evacuation {
         if here == 0 && !self.endpoints.contains_key(endpoint) {
             return;
         }
-        let stays =
-            |one: &&Upstream| matches!(one.place, Place::Node(boot) if self.alive.contains(&boot));
+        let stays = |one: &&Upstream| {
+            matches!(one.place, Place::Node(instance)
+                if self.alive.contains(&instance))
+        };
         let elsewhere = upstreams.iter().filter(stays).map(|one| available.tunnels(*one));
         let elsewhere = elsewhere.fold(0, u32::saturating_add);
         let peak = self.endpoints.entry(endpoint.clone()).or_default();

@@ -136,9 +136,9 @@ impl Node {
     fn target_name(&self, place: Place) -> String {
         match place {
             Place::Tunnel { worker, conn } => format!("tunnel {}-{}", worker.0, conn.number()),
-            Place::Node(boot) => match self.peer(boot) {
+            Place::Node(instance) => match self.peer(instance) {
                 Some(peer) => format!("node {}", peer.id),
-                None => format!("node {:016x}", boot.0),
+                None => format!("node {:016x}", instance.0),
             },
         }
     }

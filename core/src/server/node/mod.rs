@@ -54,7 +54,7 @@ use super::management::{LastUse, Management};
 use super::message::{Message, ToNode, ToWorker};
 use super::snapshot::Snapshot;
 use crate::access::quotas::Quota;
-use crate::basics::id::{Boot, ConnId, WorkerId};
+use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -184,7 +184,7 @@ impl Node {
             slow_request: config.slow_request,
             records: records::Machine::new(records),
             history: config.history.clone().map(history),
-            turns: turns::Turns::new(records.boot),
+            turns: turns::Turns::new(records.instance),
             confirmations: confirmations::Confirmations::new(workers),
             revocations: Revocations::new(config.token_ports.clone(), config.login.as_deref()),
             management: config.management.then(|| Management::new(config, seed)),
@@ -266,9 +266,9 @@ impl Node {
                 self.on_agent_state(&endpoint, place, state);
             }
             ToNode::Ejection(ejection) => self.record_ejection(ejection),
-            ToNode::LinkLost(boot) => {
-                self.send_to_gossip(gossip::Input::LinkLost(boot));
-                self.broadcast(&ToWorker::LinkLost(boot));
+            ToNode::LinkLost(instance) => {
+                self.send_to_gossip(gossip::Input::LinkLost(instance));
+                self.broadcast(&ToWorker::LinkLost(instance));
             }
             ToNode::SyncRequest { worker, conn, bytes } => {
                 self.on_sync_request(worker, conn, bytes);
@@ -424,7 +424,7 @@ impl Node {
     }
 
     /// Handles a change in the directory of another node.
-    fn handle_entry(&mut self, node: Boot, entry: DirectoryEntry) {
+    fn handle_entry(&mut self, node: InstanceId, entry: DirectoryEntry) {
         let place = Place::Node(node);
         match entry {
             DirectoryEntry::Route(key, tunnels) => {

@@ -1,6 +1,6 @@
 //! HTTP requests to another node's gossip port (`spec/gossip.md`, `spec/admin.md`).
 
-use crate::basics::id::{AskId, Boot};
+use crate::basics::id::{AskId, InstanceId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
@@ -38,7 +38,7 @@ pub(super) enum Purpose {
     /// A gossip sync request with this body.
     Gossip(AskId, Bytes),
     /// A request for the records of this instance, with this body.
-    Records(Boot, Bytes),
+    Records(InstanceId, Bytes),
     /// A request for the turn to change objects, and its encoding.
     Turn(TurnRequest, Bytes),
     /// The records that a request to the management API has written.

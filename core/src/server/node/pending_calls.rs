@@ -183,7 +183,7 @@ const GONE_MAX: usize = 65_536;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::basics::id::{Boot, ConnIds, Side, WorkerId};
+    use crate::basics::id::{ConnIds, InstanceId, Side, WorkerId};
     use crate::protocols::head::{Fields, RequestHead};
     use crate::routing::{Place, Tried};
     use crate::server::message::CallId;
@@ -195,7 +195,7 @@ mod tests {
         for name in ["greedy", "modest"] {
             let left = RouteChange {
                 key: name.parse().unwrap(),
-                place: Place::Node(Boot(1)),
+                place: Place::Node(InstanceId(1)),
                 weight: None,
             };
             pending.changed(Instant::ZERO, &left, &routes);
@@ -223,7 +223,7 @@ mod tests {
     fn failed_call_waits_for_a_new_upstream() {
         for failure in [Failure::Stale, Failure::Lost, Failure::Unreached] {
             let endpoint: RouteKey = "a".parse().unwrap();
-            let [first, second] = [1, 2].map(|boot| Place::Node(Boot(boot)));
+            let [first, second] = [1, 2].map(|instance| Place::Node(InstanceId(instance)));
             let serves = |place| RouteChange { key: endpoint.clone(), place, weight: Some(1) };
             let (mut pending, mut routes) = (PendingCalls::default(), Routes::default());
             routes.update(&serves(first));

@@ -3,7 +3,7 @@
 
 use super::Node;
 use crate::access::endpoints::{Authentication, Rule};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -22,7 +22,7 @@ pub(super) struct Precedence {
     /// The routing keys for which `tunnels` has an upstream.
     keys: SortedSet<RouteKey>,
     /// The directory entries of the other nodes.
-    nodes: SortedMap<(ShortKey, Boot), Protection>,
+    nodes: SortedMap<(ShortKey, InstanceId), Protection>,
     /// The long routing keys that have targets, by the digests that replace them in entries.
     long_keys: SortedMap<ShortKey, RouteKey>,
     /// This node's directory entries.
@@ -36,7 +36,7 @@ enum Target {
     /// An upstream with this weight.
     Upstream(u32),
     /// A shortcut that bypasses this node.
-    Shortcut(Boot),
+    Shortcut(InstanceId),
 }
 
 impl Precedence {
@@ -60,7 +60,7 @@ impl Precedence {
     fn protection(&self, key: &RouteKey, place: Place) -> Protection {
         let stated = match place {
             Place::Tunnel { .. } => self.tunnels.get(&place).map(|(agent, _)| agent.protection),
-            Place::Node(boot) => self.nodes.get(&(ShortKey::of(key), boot)).copied(),
+            Place::Node(instance) => self.nodes.get(&(ShortKey::of(key), instance)).copied(),
         };
         stated.unwrap_or_default()
     }
@@ -88,12 +88,12 @@ impl Precedence {
     /// Returns the part of a report that describes the other agents of an endpoint.
     fn other_agents(&self, key: &RouteKey, upstreams: &[Place]) -> AccessReport {
         let key = ShortKey::of(key);
-        let entries = self.nodes.range((key.clone(), Boot(0))..=(key, Boot(u64::MAX)));
-        let mut nodes: SortedSet<_> = entries.map(|((_, boot), _)| *boot).collect();
+        let entries = self.nodes.range((key.clone(), InstanceId(0))..=(key, InstanceId(u64::MAX)));
+        let mut nodes: SortedSet<_> = entries.map(|((_, instance), _)| *instance).collect();
         let mut agents = SortedSet::new();
         for place in upstreams {
             match place {
-                Place::Node(boot) => nodes.insert(*boot),
+                Place::Node(instance) => nodes.insert(*instance),
                 Place::Tunnel { .. } => {
                     agents.insert(self.tunnels.get(place).map(|(agent, _)| agent.instance))
                 }
@@ -133,7 +133,12 @@ impl Node {
     }
 
     /// Handles a change of another node's directory entry.
-    pub(super) fn on_protection(&mut self, key: ShortKey, node: Boot, level: Option<Protection>) {
+    pub(super) fn on_protection(
+        &mut self,
+        key: ShortKey,
+        node: InstanceId,
+        level: Option<Protection>,
+    ) {
         self.precedence.nodes.set((key.clone(), node), level);
         let long = self.precedence.long_keys.get(&key).cloned();
         self.review_precedence(&long.unwrap_or_else(|| RouteKey::decode(key.0)));

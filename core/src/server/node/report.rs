@@ -1,7 +1,7 @@
 //! The control plane's part in answering status queries.
 
 use super::{Clocks, Lifecycle, Node};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::wide;
 use crate::cluster::gossip::{NOTE_PROGRAM, State, View};
@@ -87,8 +87,8 @@ impl Node {
     }
 
     /// Returns another node, if it is a live member of the cluster.
-    pub(super) fn peer(&self, boot: Boot) -> Option<&Peer> {
-        self.cluster.as_ref()?.peers.get(&boot)
+    pub(super) fn peer(&self, instance: InstanceId) -> Option<&Peer> {
+        self.cluster.as_ref()?.peers.get(&instance)
     }
 
     fn numbers(&self) -> Numbers {
@@ -149,7 +149,7 @@ impl Node {
         let draining = !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving);
         NodeEntry {
             id: self.config.node_id.clone(),
-            boot: self.config.instance_id,
+            instance: self.config.instance_id,
             state: if draining { State::Leaving } else { State::Alive },
             addr: me.map(|me| me.addr),
             version: Some(self.config.build_info.version.into()),
@@ -167,7 +167,7 @@ impl Node {
         let directory = self.gossip().and_then(|gossip| gossip.directory(member.boot));
         NodeEntry {
             id: member.id.as_str().into(),
-            boot: member.boot,
+            instance: member.boot,
             state: member.state,
             addr: Some(member.addr),
             version: program.map(|(_, text)| String::from(&**text)),
@@ -233,9 +233,9 @@ impl Node {
                     local.upstreams += upstreams;
                     local.avoided += avoided;
                 }
-                Place::Node(boot) => {
+                Place::Node(instance) => {
                     // Skip a node that is no longer a peer: its routes are about to be removed.
-                    let Some(peer) = self.peer(boot) else { continue };
+                    let Some(peer) = self.peer(instance) else { continue };
                     targets.push(TargetEntry {
                         node: peer.id.clone(),
                         health: peer.standing,

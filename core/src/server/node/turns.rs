@@ -5,7 +5,7 @@
 //! its *turn*, and each response carries the objects that the node may lack. A request thus runs
 //! only on the node that received it, and no role has to move when nodes join or leave.
 
-use crate::basics::id::{Boot, ConnId, WorkerId};
+use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -16,17 +16,17 @@ use crate::server::admin::Request;
 /// The changes that wait for this node's turn, and the other nodes that wait for theirs.
 #[derive(Debug)]
 pub(super) struct Turns {
-    me: Boot,
+    me: InstanceId,
     /// The highest ticket that this node has taken or received, which is a Lamport clock.
     ticket: u64,
     round: Option<Round>,
     held: Vec<Held>,
     /// The sequence number of each node up to which its responses have delivered all objects.
-    cursors: SortedMap<Boot, u64>,
+    cursors: SortedMap<InstanceId, u64>,
 }
 
 /// The other nodes that gossip lists. Those that can grant a turn have an address.
-pub(super) type Members = SortedMap<Boot, Option<SocketAddr>>;
+pub(super) type Members = SortedMap<InstanceId, Option<SocketAddr>>;
 
 /// An output of [`Turns`].
 #[derive(Debug)]
@@ -46,7 +46,7 @@ struct Round {
     ticket: u64,
     due: Instant,
     changes: Vec<Arc<Request>>,
-    asked: SortedMap<Boot, Answer>,
+    asked: SortedMap<InstanceId, Answer>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -65,7 +65,7 @@ struct Held {
 }
 
 impl Turns {
-    pub(super) const fn new(me: Boot) -> Self {
+    pub(super) const fn new(me: InstanceId) -> Self {
         Self { me, ticket: 0, round: None, held: Vec::new(), cursors: SortedMap::new() }
     }
 

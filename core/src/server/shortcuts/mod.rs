@@ -10,7 +10,7 @@ pub(super) mod splice;
 use super::admit::Admitted;
 use super::config::NodeConfig;
 use crate::access::quotas::Quota;
-use crate::basics::id::{Boot, ConnId};
+use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -49,7 +49,7 @@ pub(super) struct Shortcuts {
     relayed: SortedMap<(ConnId, Place), u32>,
     period_end: Option<Instant>,
     /// The agent connections that the worker relays, each with its entry node and endpoint.
-    pub(super) splices: SortedMap<ConnId, (Boot, RouteKey)>,
+    pub(super) splices: SortedMap<ConnId, (InstanceId, RouteKey)>,
 }
 
 impl Shortcuts {
@@ -107,9 +107,9 @@ pub(super) fn announce(config: &NodeConfig, headers: &mut Fields) {
 }
 
 /// Returns the node that sent a link's handshake, if agents may be offered shortcuts to it.
-pub(super) fn entry_node(config: &NodeConfig, headers: &Fields) -> Option<Boot> {
+pub(super) fn entry_node(config: &NodeConfig, headers: &Fields) -> Option<InstanceId> {
     headers.get(ACCEPTS_SHORTCUTS).filter(|_| is_enabled(config))?;
-    node::read_boot(headers)
+    node::read_instance_id(headers)
 }
 
 const ACCEPTS_SHORTCUTS: &str = "x-pico-shortcuts";

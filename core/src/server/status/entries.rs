@@ -1,7 +1,7 @@
 //! The entries in the lists of the status API. A new column is a new field.
 
 use super::ShortcutKind;
-use crate::basics::id::{Boot, WorkerId};
+use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::cluster::gossip::State;
 use crate::protocols::rpc::Identity;
@@ -14,7 +14,7 @@ pub struct NodeEntry {
     /// The node's name.
     pub id: String,
     /// The node's instance ID.
-    pub boot: Boot,
+    pub instance: InstanceId,
     /// The node's membership state.
     pub state: State,
     /// The node's advertised gossip address, or `None` if it is in no cluster.

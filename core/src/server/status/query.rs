@@ -150,8 +150,8 @@ fn count_links(nodes: &mut [NodeEntry], parts: BTreeMap<WorkerId, WorkerData>) {
     let mut counts = BTreeMap::new();
     for part in parts.into_values() {
         let WorkerData::Links(links) = part else { continue };
-        for (boot, state) in links {
-            let [up, dialing, avoided] = counts.entry(boot).or_insert([0_u16; 3]);
+        for (instance, state) in links {
+            let [up, dialing, avoided] = counts.entry(instance).or_insert([0_u16; 3]);
             let count = match state {
                 LinkState::Up => up,
                 LinkState::Dialing => dialing,
@@ -161,7 +161,7 @@ fn count_links(nodes: &mut [NodeEntry], parts: BTreeMap<WorkerId, WorkerData>) {
         }
     }
     for node in nodes {
-        node.links = counts.get(&node.boot).copied().unwrap_or_default();
+        node.links = counts.get(&node.instance).copied().unwrap_or_default();
     }
 }
 

@@ -3,7 +3,7 @@
 use super::entries::{EndpointDetail, EndpointEntry, NodeEntry, TunnelEntry, TunnelHealth};
 use super::{Format, Listing, Metrics, Numbers, Written};
 use crate::access::auth::Revocation;
-use crate::basics::id::{Boot, WorkerId};
+use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::cluster::api::management::Warnings;
 use crate::interface::host::Port;
@@ -18,7 +18,7 @@ pub(crate) enum WorkerData {
     /// The worker's metrics counters.
     Tally(Box<Tally>),
     /// The state of the worker's links to other nodes.
-    Links(Vec<(Boot, LinkState)>),
+    Links(Vec<(InstanceId, LinkState)>),
     /// The worker's candidates for the requested page of the tunnel list, and its total number of
     /// tunnels.
     Tunnels(Vec<TunnelEntry>, usize),

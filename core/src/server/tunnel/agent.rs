@@ -12,7 +12,7 @@ use super::streams::{Streams, decline};
 use crate::access::auth::principal::TokenError;
 use crate::access::auth::{Revocation, Token};
 use crate::access::quotas::Owner;
-use crate::basics::id::{Boot, WorkerId};
+use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -173,12 +173,12 @@ impl AgentConnection {
     }
 
     /// Returns the node for which this tunnel substitutes, or `None` if it is a regular tunnel.
-    pub(in crate::server) fn holder(&self) -> Option<Boot> {
+    pub(in crate::server) fn holder(&self) -> Option<InstanceId> {
         self.registration.as_ref()?.holder
     }
 
     /// Returns the node that relays this tunnel's bytes, if any.
-    pub(in crate::server) fn spliced_by(&self) -> Option<Boot> {
+    pub(in crate::server) fn spliced_by(&self) -> Option<InstanceId> {
         self.holder().filter(|_| self.kind == ShortcutKind::Spliced)
     }
 

@@ -3,7 +3,7 @@
 use super::agent::AgentConnection;
 use super::handshake::{self, ServerHandshake};
 use super::held_resets::{HeldResets, Sender};
-use crate::basics::id::{Boot, ConnId, StreamId, WorkerId};
+use crate::basics::id::{ConnId, InstanceId, StreamId, WorkerId};
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -51,7 +51,7 @@ pub(in crate::server) struct InboundLink {
     /// Whether the node has stopped listening, so that resumable connections must move.
     must_move: bool,
     /// The other node, if agents may be offered shortcuts to it.
-    pub(in crate::server) entry_node: Option<Boot>,
+    pub(in crate::server) entry_node: Option<InstanceId>,
 }
 
 impl InboundLink {
@@ -163,7 +163,7 @@ impl InboundLink {
         self.entry_node = shortcuts::entry_node(&self.admission.config, headers);
         self.peer_enforces_objects = headers.get(super::ENFORCES_OBJECTS).is_some();
         let Some(handshake) = self.stage.take_handshake() else { return };
-        node::push_boot(&mut answer.fields, self.admission.config.instance_id);
+        node::push_instance_id(&mut answer.fields, self.admission.config.instance_id);
         let tunnel =
             handshake.into_tunnel(now, answer, &self.admission.config.identity(), &self.seed);
         self.stage = Stage::Open(Box::new(tunnel));

@@ -3,7 +3,7 @@
 
 use super::LINK_PATH;
 use super::streams::{Streams, decline};
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::machine::{Machine as _, next_action};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -25,7 +25,7 @@ use crate::server::shortcuts;
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(in crate::server) struct OutboundLink {
-    boot: Boot,
+    instance: InstanceId,
     host: String,
     stage: Stage<Dial, CallId>,
     /// The deadline for connecting and then for receiving the peer's hello, or `None` once the link
@@ -52,16 +52,16 @@ pub(in crate::server) struct OutboundLink {
 }
 
 impl OutboundLink {
-    /// Creates a link to the node with instance ID `boot`, which is being dialed at `addr`.
+    /// Creates a link to the node with the ID `instance`, which is being dialed at `addr`.
     pub(in crate::server) fn new(
         now: Instant,
-        boot: Boot,
+        instance: InstanceId,
         addr: SocketAddr,
         seed: Seed,
         config: Arc<NodeConfig>,
     ) -> Self {
         Self {
-            boot,
+            instance,
             host: format!("{addr}"),
             stage: Stage::Opening(Dial::Connecting(now)),
             due: Some(now + config.limits.link_timeout),
@@ -85,8 +85,8 @@ impl OutboundLink {
     }
 
     /// Returns the instance ID of the peer.
-    pub(in crate::server) const fn boot(&self) -> Boot {
-        self.boot
+    pub(in crate::server) const fn instance_id(&self) -> InstanceId {
+        self.instance
     }
 
     /// Returns whether the link can carry calls now.
@@ -162,7 +162,7 @@ impl OutboundLink {
         let trips = now.since(since).saturating_mul(OPEN_ROUND_TRIPS);
         self.due = Some(since + trips.max(self.config.limits.link_timeout));
         let mut more = Fields::with_capacity(1, 32);
-        node::push_boot(&mut more, self.config.instance_id);
+        node::push_instance_id(&mut more, self.config.instance_id);
         shortcuts::announce(&self.config, &mut more);
         if self.enforces_objects {
             more.push(super::ENFORCES_OBJECTS.as_bytes(), b"1");
@@ -233,7 +233,7 @@ impl OutboundLink {
             // The peer accepts no calls, so another link would not help.
             self.bounce(call, Reason::StreamLimit);
         } else {
-            let place = Place::Node(self.boot);
+            let place = Place::Node(self.instance);
             self.actions.extend(words.map(|word| Action::Ask(place, call, word)));
         }
         true
@@ -254,7 +254,7 @@ impl OutboundLink {
     /// Opens the tunnel after the peer has accepted the handshake. Checks the peer's instance ID
     /// first, because addresses are reassigned and a restarted node has a new ID.
     fn on_handshake_accepted(&mut self, now: Instant, head: &ResponseHead) {
-        if node::read_boot(&head.fields) != Some(self.boot) {
+        if node::read_instance_id(&head.fields) != Some(self.instance) {
             return self.close_with_error(Why::Reason(Reason::NotMine), Reason::NotMine);
         }
         let Some(Dial::Upgrading(handshake)) = self.stage.take_handshake() else { return };
@@ -270,11 +270,11 @@ impl OutboundLink {
                 if let Stage::Open(tunnel) = &self.stage {
                     self.capacity = tunnel.rpc().max_calls();
                 }
-                self.actions.push_back(Action::LinkUp(self.boot));
+                self.actions.push_back(Action::LinkUp(self.instance));
             }
             rpc::Action::PeerDrains => {
                 self.intentional = true;
-                self.actions.push_back(Action::LinkLeaving(self.boot));
+                self.actions.push_back(Action::LinkLeaving(self.instance));
             }
             // Decline calls that the other node starts. This link carries only outgoing calls, so
             // that node must open its own link.
@@ -319,7 +319,7 @@ impl OutboundLink {
         let why = self.why.or(reason.map(Why::Reason));
         let why = why.unwrap_or(Why::Reason(Reason::ConnectionLost));
         self.actions
-            .push_back(Action::LinkDown(self.boot, Some(why).filter(|_| !self.intentional)));
+            .push_back(Action::LinkDown(self.instance, Some(why).filter(|_| !self.intentional)));
         true
     }
 

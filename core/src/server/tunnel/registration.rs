@@ -1,7 +1,7 @@
 //! The registration state of an agent's tunnel.
 
 use crate::access::auth::Token;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -21,7 +21,7 @@ use crate::server::admit::AgentOrigin;
 pub(super) struct Registration {
     pub(super) key: RouteKey,
     /// The node for which this tunnel substitutes, or `None` if the tunnel is an upstream.
-    pub(super) holder: Option<Boot>,
+    pub(super) holder: Option<InstanceId>,
     /// Whether the tunnel has been reported to the worker as serving.
     pub(super) serves: bool,
     /// Whether the agent has been asked to reconnect elsewhere.

@@ -3,7 +3,7 @@
 use super::Worker;
 use super::connections::{Kind, QuotaState};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
-use crate::basics::id::{Boot, ConnId};
+use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -44,7 +44,7 @@ impl Worker {
 
     /// Records that a tunnel now serves an endpoint, and notifies the control plane, which updates
     /// all workers.
-    pub(super) fn serves(&mut self, conn: ConnId, key: RouteKey, holder: Option<Boot>) {
+    pub(super) fn serves(&mut self, conn: ConnId, key: RouteKey, holder: Option<InstanceId>) {
         self.serving.insert((key.clone(), conn.number()), conn);
         self.tally.tunnels.opened += 1;
         self.authorize(|it, cx| it.track_tunnel(cx, conn, &key.id));

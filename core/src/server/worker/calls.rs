@@ -73,7 +73,7 @@ impl Worker {
         }
         let tried = pending.tried;
         let upstreams = self.routes.upstreams(&pending.endpoint);
-        let standing = |boot| if forwarded { None } else { self.links.standing(boot, now) };
+        let standing = |instance| if forwarded { None } else { self.links.standing(instance, now) };
         // With connection-bound authentication, keep the client on the same agent while that agent
         // is available.
         let client = pending.head.fields.get(rules::CONNECTION);
@@ -193,7 +193,7 @@ impl Worker {
         let waits =
             !matches!(word, Word::Request { .. }) || self.role(call.conn) == Some(Role::Client);
         match place {
-            Place::Node(boot) => self.send_over_link(boot, call, word),
+            Place::Node(instance) => self.send_over_link(instance, call, word),
             Place::Tunnel { worker, conn } if worker == self.id => {
                 self.caller_event(conn, call, word, waits);
             }

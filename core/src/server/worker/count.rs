@@ -151,7 +151,7 @@ impl Worker {
                 return;
             }
             request.node = match request.upstream {
-                Some(Place::Node(boot)) => self.links.node_name(boot),
+                Some(Place::Node(instance)) => self.links.node_name(instance),
                 Some(Place::Tunnel { .. }) | None => None,
             };
         } else if let Note::Refused { reason, .. } | Note::AgentRefused { reason, .. } = &note {

@@ -57,9 +57,9 @@ impl Worker {
                 self.send_to_node(ToNode::Trust(place));
             }
             Action::Retired => self.retire(conn),
-            Action::LinkUp(boot) => self.link_up(boot),
-            Action::LinkLeaving(boot) => self.links.mark_leaving(boot),
-            Action::LinkDown(boot, why) => self.link_down(boot, conn, why),
+            Action::LinkUp(instance) => self.link_up(instance),
+            Action::LinkLeaving(instance) => self.links.mark_leaving(instance),
+            Action::LinkDown(instance, why) => self.link_down(instance, conn, why),
             Action::Malformed(event) => self.log_malformed(*event),
             Action::Note(note) => self.note(*note),
             Action::Finish => self.actions.push_back(host::Action::Finish(conn)),
@@ -142,7 +142,7 @@ impl Worker {
             ToWorker::CloseAll => self.close_all(),
             ToWorker::Stop => self.leave(),
             ToWorker::RetryRouting(sought) => self.begin(sought, true),
-            ToWorker::LinkLost(boot) => self.avoid_node(boot),
+            ToWorker::LinkLost(instance) => self.avoid_node(instance),
             ToWorker::CertificateExpiry(port, at) => {
                 self.tally.ports.of(port).certificate_ends = at;
             }

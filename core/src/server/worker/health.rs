@@ -4,7 +4,7 @@
 //! the [limit for targets that end calls early](EarlyEnds).
 
 use super::outcome::{End, Outcome, PATIENCE_MIN, Stage};
-use crate::basics::id::{Boot, ConnId};
+use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -145,7 +145,7 @@ impl Health {
         sent: Instant,
         (call, endpoint): (CallId, RouteKey),
         chosen: Upstream,
-        (place, holder): (Place, Option<Boot>),
+        (place, holder): (Place, Option<InstanceId>),
         sticky: bool,
     ) {
         let outliers = &mut self.outliers;

@@ -3,7 +3,7 @@
 
 use super::Worker;
 use super::connections::{Entry, Kind};
-use crate::basics::id::{Boot, ConnId};
+use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -24,13 +24,13 @@ use crate::server::tunnel::outbound::OutboundLink;
 pub(super) struct Links {
     peers: Arc<Peers>,
     /// The links to each node that are up or still opening, oldest first. No list is empty.
-    open: SortedMap<Boot, Vec<ConnId>>,
+    open: SortedMap<InstanceId, Vec<ConnId>>,
     /// The backoff state of nodes to which a link failed. Contains only current peers.
-    avoided: SortedMap<Boot, Avoided>,
+    avoided: SortedMap<InstanceId, Avoided>,
     /// Nodes whose outage has been logged, by this worker or by the worker that noticed it first.
-    outages: SortedSet<Boot>,
+    outages: SortedSet<InstanceId>,
     /// Nodes that have announced on this worker's link that they are draining.
-    leaving: SortedSet<Boot>,
+    leaving: SortedSet<InstanceId>,
 }
 
 /// The backoff state of a node whose link has failed.
@@ -50,13 +50,13 @@ impl Links {
         1 + self.peers.values().filter(stays).take(NODE_COUNT_MAX - 1).count()
     }
 
-    /// Returns the health of the node with instance ID `boot`, taking this worker's link failures
+    /// Returns the health of the node with the ID `instance`, taking this worker's link failures
     /// into account. Returns `None` if the node is not a known peer.
-    pub(super) fn standing(&self, boot: Boot, now: Instant) -> Option<PeerHealth> {
-        let peer = self.peers.get(&boot)?;
-        let avoided = self.avoided.get(&boot).is_some_and(|avoided| now < avoided.until);
+    pub(super) fn standing(&self, instance: InstanceId, now: Instant) -> Option<PeerHealth> {
+        let peer = self.peers.get(&instance)?;
+        let avoided = self.avoided.get(&instance).is_some_and(|avoided| now < avoided.until);
         Some(match peer.standing {
-            PeerHealth::Alive if self.leaving.contains(&boot) => PeerHealth::Leaving,
+            PeerHealth::Alive if self.leaving.contains(&instance) => PeerHealth::Leaving,
             PeerHealth::Alive if avoided => PeerHealth::Suspect,
             PeerHealth::Alive | PeerHealth::Suspect | PeerHealth::Leaving => peer.standing,
         })
@@ -65,21 +65,21 @@ impl Links {
     /// Returns `true` if nothing suggests that the connection to a target is broken.
     pub(super) fn is_healthy(&self, now: Instant, place: Place, loads: &Loads) -> bool {
         match place {
-            Place::Node(boot) => self.standing(boot, now) == Some(PeerHealth::Alive),
+            Place::Node(instance) => self.standing(instance, now) == Some(PeerHealth::Alive),
             Place::Tunnel { .. } => !loads.is_degraded(place),
         }
     }
 
-    /// Avoids the node with instance ID `boot` after a link failure, with exponential backoff. The
+    /// Avoids the node with the ID `instance` after a link failure, with exponential backoff. The
     /// backoff resets if the link had been up for a long time.
     ///
     /// Returns whether a new backoff period starts. A failure during a backoff period does not
     /// start a new one, because the node was then only tried as a last resort.
-    fn avoid(&mut self, boot: Boot, now: Instant, limits: &Limits) -> bool {
-        if !self.peers.contains_key(&boot) {
+    fn avoid(&mut self, instance: InstanceId, now: Instant, limits: &Limits) -> bool {
+        if !self.peers.contains_key(&instance) {
             return false;
         }
-        let span = match self.avoided.get(&boot) {
+        let span = match self.avoided.get(&instance) {
             Some(avoided) if now < avoided.until => return false,
             Some(avoided) if avoided.up.is_some_and(|up| up + limits.avoid_max <= now) => {
                 limits.avoid_min
@@ -87,42 +87,42 @@ impl Links {
             Some(avoided) => avoided.span.saturating_mul(2).min(limits.avoid_max),
             None => limits.avoid_min,
         };
-        self.avoided.insert(boot, Avoided { until: now + span, span, up: None });
+        self.avoided.insert(instance, Avoided { until: now + span, span, up: None });
         true
     }
 
-    /// Ends the backoff for the node with instance ID `boot`, because a link to it is up.
-    fn up(&mut self, boot: Boot, now: Instant) {
-        if let Some(avoided) = self.avoided.get_mut(&boot) {
+    /// Ends the backoff for the node with the ID `instance`, because a link to it is up.
+    fn up(&mut self, instance: InstanceId, now: Instant) {
+        if let Some(avoided) = self.avoided.get_mut(&instance) {
             (avoided.until, avoided.up) = (now, Some(now));
         }
     }
 
     /// Removes a link that can carry no more calls, if it is still listed.
-    pub(super) fn down(&mut self, boot: Boot, conn: ConnId) {
-        if let Some(conns) = self.open.get_mut(&boot) {
+    pub(super) fn down(&mut self, instance: InstanceId, conn: ConnId) {
+        if let Some(conns) = self.open.get_mut(&instance) {
             conns.retain(|other| *other != conn);
             if conns.is_empty() {
-                self.open.remove(&boot);
+                self.open.remove(&instance);
             }
         }
     }
 
     /// Records that a node has announced on the link that it accepts no new calls.
-    pub(super) fn mark_leaving(&mut self, boot: Boot) {
-        if self.peers.contains_key(&boot) {
-            self.leaving.insert(boot);
+    pub(super) fn mark_leaving(&mut self, instance: InstanceId) {
+        if self.peers.contains_key(&instance) {
+            self.leaving.insert(instance);
         }
     }
 
     /// Returns the name of another node, if it is a known peer.
-    pub(super) fn node_name(&self, boot: Boot) -> Option<String> {
-        self.peers.get(&boot).map(|peer| peer.id.clone())
+    pub(super) fn node_name(&self, instance: InstanceId) -> Option<String> {
+        self.peers.get(&instance).map(|peer| peer.id.clone())
     }
 
-    /// Returns the links to the node with instance ID `boot`, oldest first.
-    fn to(&self, boot: Boot) -> &[ConnId] {
-        self.open.get(&boot).map_or(&[], Vec::as_slice)
+    /// Returns the links to the node with the ID `instance`, oldest first.
+    fn to(&self, instance: InstanceId) -> &[ConnId] {
+        self.open.get(&instance).map_or(&[], Vec::as_slice)
     }
 }
 
@@ -130,14 +130,14 @@ impl Worker {
     /// Applies a new peer list from the control plane, and closes links to nodes that are no longer
     /// in it.
     pub(super) fn update_peers(&mut self, peers: Arc<Peers>) {
-        self.links.avoided.retain(|boot, _| peers.contains_key(boot));
-        self.links.outages.retain(|boot| peers.contains_key(boot));
-        self.links.leaving.retain(|boot| peers.contains_key(boot));
+        self.links.avoided.retain(|instance, _| peers.contains_key(instance));
+        self.links.outages.retain(|instance| peers.contains_key(instance));
+        self.links.leaving.retain(|instance| peers.contains_key(instance));
         let open = self.links.open.iter();
-        let gone = open.filter(|(boot, _)| !peers.contains_key(*boot));
+        let gone = open.filter(|(instance, _)| !peers.contains_key(*instance));
         let gone: Vec<ConnId> = gone.flat_map(|(_, conns)| conns).copied().collect();
         let before = self.links.nodes();
-        if self.links.peers.keys().any(|boot| !peers.contains_key(boot)) {
+        if self.links.peers.keys().any(|instance| !peers.contains_key(instance)) {
             // A spliced shortcut cannot outlive the node that relays it.
             self.disconnect_if(|it| it.spliced_by().is_some_and(|by| !peers.contains_key(&by)));
         }
@@ -162,18 +162,19 @@ impl Worker {
 
     /// Avoids a node whose link failed on another worker, unless this worker has a link to it that
     /// is up.
-    pub(super) fn avoid_node(&mut self, boot: Boot) {
-        let linked = self.links.to(boot).iter().any(|conn| self.is_up(*conn));
+    pub(super) fn avoid_node(&mut self, instance: InstanceId) {
+        let linked = self.links.to(instance).iter().any(|conn| self.is_up(*conn));
         if !linked {
             let now = self.clock.now();
-            self.links.avoid(boot, now, &self.config.limits);
+            self.links.avoid(instance, now, &self.config.limits);
         }
     }
 
     /// Sends a caller's stream event to another node, dialing a link if a new call needs one.
-    pub(super) fn send_over_link(&mut self, boot: Boot, call: CallId, word: Word) {
+    pub(super) fn send_over_link(&mut self, instance: InstanceId, call: CallId, word: Word) {
         let begins = matches!(word, Word::Request { .. });
-        let link = if begins { self.link_with_room(boot) } else { self.link_of(boot, call) };
+        let link =
+            if begins { self.link_with_room(instance) } else { self.link_of(instance, call) };
         match link {
             Some(conn) => {
                 let now = self.clock.now();
@@ -191,16 +192,16 @@ impl Worker {
 
     /// Returns the oldest link to a node that is not full, or dials a new link. Preferring old
     /// links lets the extra ones become idle and close.
-    fn link_with_room(&mut self, boot: Boot) -> Option<ConnId> {
+    fn link_with_room(&mut self, instance: InstanceId) -> Option<ConnId> {
         let has_room = |conn: &ConnId| self.link(*conn).is_some_and(|link| !link.is_full());
-        let found = self.links.to(boot).iter().copied().find(has_room);
-        found.or_else(|| self.dial(boot))
+        let found = self.links.to(instance).iter().copied().find(has_room);
+        found.or_else(|| self.dial(instance))
     }
 
     /// Returns the link for the later events of a call. The newest link is not searched, because a
     /// link ignores the events of unknown calls, and there is usually only one link.
-    fn link_of(&mut self, boot: Boot, call: CallId) -> Option<ConnId> {
-        let (newest, older) = self.links.to(boot).split_last()?;
+    fn link_of(&mut self, instance: InstanceId, call: CallId) -> Option<ConnId> {
+        let (newest, older) = self.links.to(instance).split_last()?;
         let carries = |conn: &&ConnId| {
             let kind = self.conns.get_mut(**conn).map(|entry| &mut entry.kind);
             if let Some(Kind::Outbound(link)) = kind { link.carries(call) } else { false }
@@ -208,22 +209,22 @@ impl Worker {
         Some(*older.iter().find(carries).unwrap_or(newest))
     }
 
-    fn dial(&mut self, boot: Boot) -> Option<ConnId> {
-        let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(boot)?);
-        let mut link = OutboundLink::new(now, boot, to, seed, Arc::clone(&self.config));
+    fn dial(&mut self, instance: InstanceId) -> Option<ConnId> {
+        let (now, (conn, to, seed)) = (self.clock.now(), self.dial_peer(instance)?);
+        let mut link = OutboundLink::new(now, instance, to, seed, Arc::clone(&self.config));
         link.enforces_objects = self.shares_objects;
-        if let Some(full) = self.links.to(boot).first().and_then(|first| self.link(*first)) {
+        if let Some(full) = self.links.to(instance).first().and_then(|first| self.link(*first)) {
             link.mark_extra(full);
         }
         self.conns.insert(conn, Entry::new(Kind::Outbound(Box::new(link))));
-        self.links.open.entry(boot).or_default().push(conn);
+        self.links.open.entry(instance).or_default().push(conn);
         Some(conn)
     }
 
     /// Dials another node if it is a known peer. Returns the connection ID, the address and an RNG
     /// seed for the connection.
-    pub(super) fn dial_peer(&mut self, boot: Boot) -> Option<(ConnId, SocketAddr, Seed)> {
-        let to = self.links.peers.get(&boot)?.addr;
+    pub(super) fn dial_peer(&mut self, instance: InstanceId) -> Option<(ConnId, SocketAddr, Seed)> {
+        let to = self.links.peers.get(&instance)?.addr;
         let conn = self.dialed.issue();
         self.tally.ports.link.accepted += 1;
         self.tally.ports.link.open += 1;
@@ -231,42 +232,42 @@ impl Worker {
         Some((conn, to, self.seed.fork_at("link", conn.number())))
     }
 
-    pub(super) fn link_up(&mut self, boot: Boot) {
-        self.links.up(boot, self.clock.now());
+    pub(super) fn link_up(&mut self, instance: InstanceId) {
+        self.links.up(instance, self.clock.now());
         self.tally.links.opened += 1;
-        let again = self.links.outages.remove(&boot);
-        if let Some(node) = self.links.node_name(boot) {
+        let again = self.links.outages.remove(&instance);
+        if let Some(node) = self.links.node_name(instance) {
             self.actions.push_back(Action::Note(Note::LinkUp { node, again }));
         }
     }
 
-    pub(super) fn link_down(&mut self, boot: Boot, conn: ConnId, why: Option<Why>) {
-        self.links.down(boot, conn);
+    pub(super) fn link_down(&mut self, instance: InstanceId, conn: ConnId, why: Option<Why>) {
+        self.links.down(instance, conn);
         let broken = why.is_some();
         self.tally.links.lost += u64::from(broken);
         let now = self.clock.now();
-        let is_new = broken && self.links.avoid(boot, now, &self.config.limits);
+        let is_new = broken && self.links.avoid(instance, now, &self.config.limits);
         if is_new {
-            self.send_to_node(ToNode::LinkLost(boot));
+            self.send_to_node(ToNode::LinkLost(instance));
         }
-        let Some(node) = self.links.node_name(boot) else { return };
+        let Some(node) = self.links.node_name(instance) else { return };
         // Log an outage once, not for every retry or on every worker.
-        let logged = broken && (!self.links.outages.insert(boot) || !is_new);
+        let logged = broken && (!self.links.outages.insert(instance) || !is_new);
         if !logged {
             self.actions.push_back(Action::Note(Note::LinkDown { node, why }));
         }
     }
 
     /// Returns the state of each link, and of each avoided node that has no link.
-    pub(super) fn link_states(&self) -> Vec<(Boot, LinkState)> {
+    pub(super) fn link_states(&self) -> Vec<(InstanceId, LinkState)> {
         let now = self.clock.now();
-        let open = self.links.open.iter().flat_map(|(boot, conns)| {
+        let open = self.links.open.iter().flat_map(|(instance, conns)| {
             let state = |conn| if self.is_up(conn) { LinkState::Up } else { LinkState::Dialing };
-            conns.iter().map(move |conn| (*boot, state(*conn)))
+            conns.iter().map(move |conn| (*instance, state(*conn)))
         });
         let avoided = self.links.avoided.iter().filter(|(_, avoided)| now < avoided.until);
-        let avoided = avoided.filter(|(boot, _)| !self.links.open.contains_key(*boot));
-        open.chain(avoided.map(|(boot, _)| (*boot, LinkState::Avoided))).collect()
+        let avoided = avoided.filter(|(instance, _)| !self.links.open.contains_key(*instance));
+        open.chain(avoided.map(|(instance, _)| (*instance, LinkState::Avoided))).collect()
     }
 
     /// Returns whether the link `conn` can carry calls now.

@@ -376,7 +376,7 @@ impl Worker {
         self.uncount(entry.counted);
         self.release(conn, entry.quota_state);
         if let Kind::Outbound(link) = &entry.kind {
-            self.links.down(link.boot(), conn);
+            self.links.down(link.instance_id(), conn);
         }
         if matches!(entry.connection().role(), Role::OutboundLink | Role::Splice) {
             self.dialed.release(conn);

@@ -3,7 +3,7 @@
 use super::Worker;
 use super::connections::{Entry, Kind};
 use super::health::Ranking;
-use crate::basics::id::{Boot, ConnId};
+use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::event::{self, Shortcut};
@@ -34,7 +34,12 @@ impl Worker {
     }
 
     /// Makes the tunnel `conn` a substitute for the node `holder`, and reports that.
-    pub(super) fn add_substitute(&mut self, conn: ConnId, endpoint: EndpointId, holder: Boot) {
+    pub(super) fn add_substitute(
+        &mut self,
+        conn: ConnId,
+        endpoint: EndpointId,
+        holder: InstanceId,
+    ) {
         let Some(kind) = self.conns.agent(conn).map(|agent| agent.kind) else { return };
         let node = self.links.node_name(holder).unwrap_or_else(|| format!("{:016x}", holder.0));
         let shortcut = Shortcut { endpoint: endpoint.clone(), node, kind };
@@ -63,15 +68,15 @@ impl Worker {
         chosen: Upstream,
         ranking: &Ranking,
         forwarded: bool,
-    ) -> (Place, Option<Boot>) {
+    ) -> (Place, Option<InstanceId>) {
         let (now, link, endpoint) = (self.clock.now(), pending.call.conn, &pending.endpoint);
         let rank = |place| ranking.rank(place);
-        if let Place::Node(boot) = chosen.place
+        if let Place::Node(instance) = chosen.place
             && let Some(shortcut) =
                 self.routes.choose_shortcut(endpoint, chosen, &self.loads, rank, &mut self.dice)
             && self.is_healthy(chosen.place)
         {
-            return (shortcut, Some(boot));
+            return (shortcut, Some(instance));
         }
         if forwarded
             && let Some(Kind::Inbound(inbound)) = self.conns.get(link).map(|entry| &entry.kind)
@@ -95,7 +100,7 @@ impl Worker {
     pub(super) fn last_resorts(&self, call: &PendingCall, may_substitute: bool) -> Vec<Place> {
         let shortcuts = self.routes.substitutes(&call.endpoint);
         // A call can find a shortcut silent before the control plane has told this worker.
-        let fails = |&(place, _): &(Place, Boot)| {
+        let fails = |&(place, _): &(Place, InstanceId)| {
             self.loads.is_degraded(place) || call.tried.is_some_and(|tried| tried.place == place)
         };
         if !shortcuts.iter().any(fails) {
@@ -119,7 +124,7 @@ impl Worker {
     }
 
     /// Offers the agent of `tunnel` a shortcut to the entry node `first`, or withdraws the offer.
-    pub(super) fn offer_shortcut(&mut self, tunnel: Place, first: Boot, wanted: bool) {
+    pub(super) fn offer_shortcut(&mut self, tunnel: Place, first: InstanceId, wanted: bool) {
         let Place::Tunnel { worker, conn } = tunnel else { return };
         if worker == self.id {
             self.with_agent(conn, |it, now| it.send(now, rpc::Input::Shortcut(first, wanted)));
@@ -190,7 +195,12 @@ impl Worker {
     ///
     /// Sets `call.tried` to control whether the retry may go to that node. Returns `true` to retry
     /// now, or `false` to wait for a route update.
-    pub(super) fn reroute_lost(&self, holder: Boot, call: &mut PendingCall, waited: bool) -> bool {
+    pub(super) fn reroute_lost(
+        &self,
+        holder: InstanceId,
+        call: &mut PendingCall,
+        waited: bool,
+    ) -> bool {
         let place = Place::Node(holder);
         let mut others =
             self.routes.upstreams(&call.endpoint).iter().filter(|one| one.place != place);

@@ -16,10 +16,10 @@ impl Worker {
         if let Some(trace) = &mut sample.trace {
             for (attempt, node) in &mut trace.attempts {
                 let holder = match attempt.place {
-                    Place::Node(boot) => Some(boot),
+                    Place::Node(instance) => Some(instance),
                     Place::Tunnel { .. } => attempt.holder,
                 };
-                *node = holder.and_then(|boot| self.links.node_name(boot));
+                *node = holder.and_then(|instance| self.links.node_name(instance));
             }
         }
         if let Some(batch) = self.meter.add(self.clock.now(), sample) {

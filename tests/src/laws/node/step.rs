@@ -3,9 +3,9 @@
 use super::WORKERS;
 use crate::choices::Choices;
 use crate::fuzz::http1_text;
-use crate::laws::gossip::{draw_boot, draw_messages, draw_packet};
+use crate::laws::gossip::{draw_instance_id, draw_messages, draw_packet};
 use core::time::Duration;
-use pico_core::id::{Boot, WorkerId};
+use pico_core::id::{InstanceId, WorkerId};
 
 /// One step of a test script for a node. If a variant's first field is a `usize`, it selects the
 /// connection, ping or tunnel.
@@ -18,7 +18,7 @@ pub enum Step {
     /// The oldest connection attempt succeeds (`true`) or is refused.
     Dialed(bool),
     /// A peer responds to a sync request, optionally with another node's instance ID.
-    Answer(usize, Reply, Option<Boot>, Vec<u8>),
+    Answer(usize, Reply, Option<InstanceId>, Vec<u8>),
     /// A peer responds to a sync request with arbitrary bytes.
     Said(usize, Vec<u8>),
     /// The peer sends a FIN.
@@ -36,7 +36,7 @@ pub enum Step {
     /// A worker removes a tunnel.
     Went(usize),
     /// A worker reports that its link to another node has failed.
-    LinkLost(Boot),
+    LinkLost(InstanceId),
     /// A worker passes the node a call for which it has no upstream.
     Seek(&'static str),
     /// The node starts a graceful shutdown.
@@ -74,7 +74,7 @@ impl Step {
             14..=16 => Self::Dialed(!choices.chance(1, 4)),
             17..=20 => {
                 let replies = [Reply::Whole, Reply::Whole, Reply::Chunked, Reply::Refusal];
-                let other = choices.chance(1, 8).then(|| draw_boot(choices));
+                let other = choices.chance(1, 8).then(|| draw_instance_id(choices));
                 let reply = if choices.chance(1, 8) { Reply::Cut } else { *choices.pick(&replies) };
                 Self::Answer(which, reply, other, draw_messages(choices))
             }
@@ -86,7 +86,7 @@ impl Step {
             27..=29 => Self::Asked(draw_packet(choices)),
             30 | 31 => Self::Came(NAMES[choices.below(NAMES.len())]),
             32 => Self::Went(which),
-            33 => Self::LinkLost(draw_boot(choices)),
+            33 => Self::LinkLost(draw_instance_id(choices)),
             34 => Self::Seek(NAMES[choices.below(NAMES.len())]),
             35 => Self::Sleep(choices.span()),
             36 if choices.chance(1, 2) => Self::Drain,

@@ -7,7 +7,7 @@ use crate::laws::greet::REQUESTS;
 use crate::laws::operator::{self, STATUS_REQUESTS, draw_reply};
 use crate::laws::tunnel::{Act, draw_act};
 use pico_core::host::Port;
-use pico_core::id::Boot;
+use pico_core::id::InstanceId;
 
 /// One step of a test script for a worker. If a variant's first field is a `usize`, it selects the
 /// connection, call or query.
@@ -30,7 +30,7 @@ pub enum Step {
     /// A stalled client reads up to this many bytes.
     Take(usize, usize),
     /// The oldest connection attempt reaches the given node, or is refused (`None`).
-    Dialed(Option<Boot>),
+    Dialed(Option<InstanceId>),
     /// The node sends a peer list that contains the other node (`true`) or is empty.
     Peers(bool),
     /// The node sends a routing table. The two flags select its upstreams: the second worker's

@@ -6,7 +6,7 @@ use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Host as _, Port};
 use pico_core::http1::client;
-use pico_core::id::{Boot, StreamId};
+use pico_core::id::{InstanceId, StreamId};
 use pico_core::rpc::{self, Reset, Word};
 use pico_core::{Limits, Machine as _, Reason, Seed, tunnel, ws};
 use std::collections::VecDeque;
@@ -20,7 +20,7 @@ pub struct Agent {
     pub said: Vec<(StreamId, Word)>,
     /// The shortcut offers received: a node's instance ID, and whether the agent should open or
     /// close a direct tunnel to that node.
-    pub offers: Vec<(Boot, bool)>,
+    pub offers: Vec<(InstanceId, bool)>,
     pub peer_drains: bool,
     pub closed: Option<Reason>,
     finished: bool,
@@ -37,9 +37,9 @@ impl Agent {
         Self::open(rig, worker, Port::Proxy, &format!("/pico/v1/listener/{endpoint}"), None)
     }
 
-    /// Opens a link to the node under test, acting as the node with instance ID `boot`.
-    pub fn link(rig: &mut Rig, worker: usize, boot: Boot) -> Self {
-        let field = ("X-Pico-Node", &*format!("{:016x}", boot.0));
+    /// Opens a link to the node under test, acting as the node with the ID `instance`.
+    pub fn link(rig: &mut Rig, worker: usize, instance: InstanceId) -> Self {
+        let field = ("X-Pico-Node", &*format!("{:016x}", instance.0));
         Self::open(rig, worker, Port::Gossip, "/pico/v1/node", Some(field))
     }
 

@@ -3,7 +3,7 @@
 use super::{Agent, At, Rig};
 use pico_core::head::RequestHead;
 use pico_core::host::{Address, Port};
-use pico_core::id::{Boot, StreamId, WorkerId};
+use pico_core::id::{InstanceId, StreamId, WorkerId};
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::{Message, Worker};
 use pico_core::routing::{Change, Peer, PeerHealth, Peers, Place, Upstream};
@@ -36,8 +36,8 @@ pub struct Cluster {
     peers: Vec<Peers>,
 }
 
-pub fn boot(node: usize) -> Boot {
-    Boot(node as u64 + 1)
+pub fn instance_id(node: usize) -> InstanceId {
+    InstanceId(node as u64 + 1)
 }
 
 fn address(node: usize) -> SocketAddr {
@@ -53,7 +53,7 @@ impl Cluster {
     pub fn with(workers: &[u16], settings: &Settings) -> Self {
         let rig = |(at, workers): (usize, &u16)| {
             let node_id = format!("n{at}");
-            Rig::with(*workers, Settings { node_id, boot: boot(at), ..settings.clone() })
+            Rig::with(*workers, Settings { node_id, boot: instance_id(at), ..settings.clone() })
         };
         Self::of(workers.iter().enumerate().map(rig).collect())
     }
@@ -66,8 +66,9 @@ impl Cluster {
             addr: address(at),
             standing: PeerHealth::Alive,
         };
-        let others =
-            |me: usize| all.clone().filter(|at| *at != me).map(|at| (boot(at), peer(at))).collect();
+        let others = |me: usize| {
+            all.clone().filter(|at| *at != me).map(|at| (instance_id(at), peer(at))).collect()
+        };
         let peers: Vec<Peers> = all.clone().map(others).collect();
         let mut cluster = Self {
             agents: Vec::new(),
@@ -103,19 +104,19 @@ impl Cluster {
 
     /// Adds a route at `node`, according to which the node `to` serves `endpoint`.
     pub fn route(&mut self, node: usize, endpoint: &str, to: usize) {
-        self.route_to(node, endpoint, boot(to));
+        self.route_to(node, endpoint, instance_id(to));
     }
 
-    pub fn route_to(&mut self, node: usize, endpoint: &str, to: Boot) {
+    pub fn route_to(&mut self, node: usize, endpoint: &str, to: InstanceId) {
         self.put(node, endpoint, to, 1);
     }
 
     /// Like `route`, but the node `to` has `weight` upstreams for the endpoint.
     pub fn route_with(&mut self, node: usize, endpoint: &str, to: usize, weight: u32) {
-        self.put(node, endpoint, boot(to), weight);
+        self.put(node, endpoint, instance_id(to), weight);
     }
 
-    fn put(&mut self, node: usize, endpoint: &str, to: Boot, weight: u32) {
+    fn put(&mut self, node: usize, endpoint: &str, to: InstanceId, weight: u32) {
         let upstream = Upstream { place: Place::Node(to), weight };
         let change = Change::Put(endpoint.parse().unwrap(), upstream);
         self.nodes[node].write_to(Address::Node, Message::Node(ToNode::Changed(change.into())));

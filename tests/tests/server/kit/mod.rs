@@ -10,7 +10,7 @@ mod uploader;
 pub mod words;
 
 pub use agent::Agent;
-pub use cluster::{Cluster, boot};
+pub use cluster::{Cluster, instance_id};
 pub use uploader::Uploader;
 
 use bytes::{Bytes, BytesMut};
@@ -18,7 +18,7 @@ use pico_core::auth::Grant;
 use pico_core::endpoints::PasswordCheck;
 use pico_core::gossip::{self, NodeId, Pace};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
-use pico_core::id::{Boot, ConnId, ConnIds, Side, WorkerId};
+use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::admin::Renderer;
 use pico_core::internal::management::{CredentialCheck, is_credential};
 use pico_core::internal::revocations::Index;
@@ -66,7 +66,7 @@ pub struct Rig {
     /// Datagrams that the node sent.
     pub datagrams: Vec<(SocketAddr, Bytes)>,
     /// The peers for which a worker has reported a lost link to the control plane.
-    pub lost: Vec<Boot>,
+    pub lost: Vec<InstanceId>,
     /// The grant that every token receives on ports that require one. `None` rejects all tokens.
     pub grant: Option<Grant>,
     /// The role of that token on the admin port.
@@ -447,8 +447,8 @@ impl Rig {
                 }
             },
             Action::Letter { to, letter } => {
-                if let (Address::Node, Message::Node(ToNode::LinkLost(boot))) = (to, &letter) {
-                    self.lost.push(*boot);
+                if let (Address::Node, Message::Node(ToNode::LinkLost(instance))) = (to, &letter) {
+                    self.lost.push(*instance);
                 }
                 self.letters.push_back((to, letter));
             }
@@ -484,11 +484,11 @@ pub fn data(bytes: &[u8], end: bool) -> Word {
 }
 
 /// Returns the gossip settings of a node in a cluster without keys.
-pub fn gossip_settings(name: &str, boot: Boot, addr: SocketAddr) -> gossip::Settings {
+pub fn gossip_settings(name: &str, instance: InstanceId, addr: SocketAddr) -> gossip::Settings {
     gossip::Settings {
         keys: gossip::Ring::default(),
         cluster: "pico".into(),
-        boot,
+        boot: instance,
         generation: 1,
         id: NodeId::parse(name.as_bytes()).unwrap(),
         addr,

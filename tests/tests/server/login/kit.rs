@@ -1,6 +1,6 @@
 //! A browser and a provider for two nodes with login.
 
-use crate::server::kit::{Agent, At, Cluster, Rig, boot};
+use crate::server::kit::{Agent, At, Cluster, Rig, instance_id};
 use data_encoding::BASE64URL_NOPAD;
 use pico_core::Wall;
 use pico_core::auth::EndpointPattern;
@@ -63,7 +63,7 @@ impl World {
         let node = |at: usize| {
             let settings = Settings {
                 node_id: format!("n{at}"),
-                boot: boot(at),
+                boot: instance_id(at),
                 public_url: PublicUrl::parse("https://*.example.com"),
                 endpoints: Arc::new(
                     Rules::clone(&rules(&["*@example.com", "group:support"])).into(),

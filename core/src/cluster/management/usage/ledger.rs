@@ -160,7 +160,7 @@ const RETRIES_MAX: usize = 250_000;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::basics::id::Boot;
+    use crate::basics::id::InstanceId;
 
     fn ledger(tenants: usize) -> Ledger {
         let mut ledger = Ledger::new(1);
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn writes_for_many_tenants_are_spread_over_one_round() {
         let mut ledger = ledger(4_000);
-        let mut records = records::Machine::new(records::Options::new(Boot(1)));
+        let mut records = records::Machine::new(records::Options::new(InstanceId(1)));
         for step in 1..=20 {
             let now = Instant::ZERO + Duration::from_secs(step);
             ledger.tick(now, 0, &Registry::default(), &mut records);
@@ -187,7 +187,7 @@ mod tests {
     #[test]
     fn usage_that_does_not_fit_is_reported_and_written_once_there_is_room() {
         let (mut ledger, registry) = (ledger(3), Registry::default());
-        let options = records::Options { kind_bytes: 80, ..records::Options::new(Boot(1)) };
+        let options = records::Options { kind_bytes: 80, ..records::Options::new(InstanceId(1)) };
         let mut records = records::Machine::new(options);
         ledger.flush(&registry, &mut records);
         assert!(ledger.is_full());

@@ -81,8 +81,8 @@ fn remote(upstreams: &[Upstream]) -> u64 {
 
 /// Returns a route change that adds another node as an upstream of an endpoint, with the given
 /// weight.
-fn elsewhere(boot: u64, number: u64, weight: u32) -> RouteChange {
-    let (key, place) = (endpoint(number), Place::Node(Boot(boot)));
+fn elsewhere(instance: u64, number: u64, weight: u32) -> RouteChange {
+    let (key, place) = (endpoint(number), Place::Node(InstanceId(instance)));
     RouteChange { key, place, weight: (weight > 0).then_some(weight) }
 }
 
@@ -117,9 +117,9 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
                 0..=3 => node.connect_random(now, &mut dice),
                 4 => _ = node.disconnect_random(now, &mut dice),
                 5 => {
-                    let (boot, number) = (1 + dice.below(4), dice.below(20));
+                    let (instance, number) = (1 + dice.below(4), dice.below(20));
                     let weight = u32::try_from(dice.below(12)).expect("small value fits");
-                    node.change(now, &elsewhere(boot, number, weight));
+                    node.change(now, &elsewhere(instance, number, weight));
                 }
                 _ => {}
             }
@@ -130,7 +130,7 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
                 due.is_none() || settings.threshold_permille.is_some(),
                 "no check may be scheduled while rebalancing is disabled"
             );
-            let Some(surplus) = node.balance.check_balance(now, (1..=well).map(Boot)) else {
+            let Some(surplus) = node.balance.check_balance(now, (1..=well).map(InstanceId)) else {
                 continue;
             };
             let count: u64 = surplus.workers.iter().sum();
@@ -145,8 +145,9 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
             asked.retain(|(at, _): &(Instant, u64)| *at + MOVE_TIMEOUT > now);
             let moving: u64 = asked.iter().map(|(_, count)| count).sum();
             let margin = permille(surplus.share, threshold);
-            let held = |boot| node.balance.others.get(&Boot(boot)).copied().unwrap_or(0);
-            let is_starved = (1..=well).any(|boot| held(boot) + 2 * margin < surplus.share);
+            let held =
+                |instance| node.balance.others.get(&InstanceId(instance)).copied().unwrap_or(0);
+            let is_starved = (1..=well).any(|instance| held(instance) + 2 * margin < surplus.share);
             let most = (surplus.share + if is_starved { 0 } else { margin }).max(settings.least);
             assert!(count + moving + most <= node.balance.own, "seed {seed}: {surplus:?}");
             assert!(count <= permille(node.balance.own, settings.rate_permille).max(1));
@@ -188,7 +189,8 @@ fn rebalancing_converges_with_no_node_far_above_its_share() {
             gossip_counts(&mut nodes, now);
             for (at, node) in nodes.iter_mut().enumerate() {
                 let well = (1..).zip(0..count).filter(|(_, other)| *other != at);
-                let surplus = node.balance.check_balance(now, well.map(|(boot, _)| Boot(boot)));
+                let surplus =
+                    node.balance.check_balance(now, well.map(|(instance, _)| InstanceId(instance)));
                 for _ in 0..surplus.map_or(0, |surplus| surplus.workers.iter().sum()) {
                     leaving.push_back((now + Duration::from_secs(5), at));
                     last = second;
@@ -231,7 +233,7 @@ fn holding(agents: [u64; 2]) -> Node {
 #[test]
 fn each_worker_sheds_tunnels_in_proportion_to_its_count() {
     let mut node = holding([900, 100]);
-    let others = core::iter::once(Boot(1));
+    let others = core::iter::once(InstanceId(1));
     let surplus = node
         .balance
         .check_balance(Instant::ZERO + CHECK_INTERVAL, others)
@@ -247,7 +249,7 @@ fn rebalancing_pauses_when_agents_return_to_the_same_node() {
     let mut now = Instant::ZERO;
     let mut second = || {
         now = now + CHECK_INTERVAL;
-        let surplus = node.balance.check_balance(now, core::iter::once(Boot(1)));
+        let surplus = node.balance.check_balance(now, core::iter::once(InstanceId(1)));
         surplus.map_or(0, |surplus| surplus.workers.iter().sum::<u64>())
     };
     let first: u64 = (0..60).map(|_| second()).sum();
@@ -262,11 +264,11 @@ fn rebalancing_pauses_when_agents_return_to_the_same_node() {
 fn empty_node_in_a_large_cluster_causes_moves_and_a_new_node_ends_the_pause() {
     let mut node = holding([100, 0]);
     let mut now = Instant::ZERO;
-    (1..=8).for_each(|boot| node.change(now, &elsewhere(boot, 0, 100)));
+    (1..=8).for_each(|instance| node.change(now, &elsewhere(instance, 0, 100)));
     let mut asks = |node: &mut Node, peers| {
         now = now + CHECK_INTERVAL;
-        node.balance.set_peers(now, (1..=peers).map(Boot).collect());
-        node.balance.check_balance(now, (1..=peers).map(Boot)).is_some()
+        node.balance.set_peers(now, (1..=peers).map(InstanceId).collect());
+        node.balance.check_balance(now, (1..=peers).map(InstanceId)).is_some()
     };
     assert!(!asks(&mut node, 8));
     assert!(asks(&mut node, 9));
@@ -280,7 +282,7 @@ fn moves_that_failed_before_a_node_joined_do_not_pause_rebalancing() {
     let mut node = holding([200, 0]);
     let mut asks = |second| {
         let now = Instant::ZERO + Duration::from_secs(second);
-        let peers = (1..=if second > 3 { 2 } else { 1 }).map(Boot);
+        let peers = (1..=if second > 3 { 2 } else { 1 }).map(InstanceId);
         node.balance.set_peers(now, peers.clone().collect());
         node.balance.check_balance(now, peers).is_some()
     };

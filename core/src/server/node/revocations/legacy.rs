@@ -5,7 +5,7 @@
 //! revocations before it becomes ready.
 
 use crate::access::auth::Revocation;
-use crate::basics::id::Boot;
+use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::{self, NOTE_PROGRAM};
 use crate::routing::EndpointId;
@@ -45,16 +45,16 @@ impl LegacyEntries {
         changes
     }
 
-    /// Returns whether the older node `boot` has `revocation` or has room for it. Such a node
+    /// Returns whether the older node `instance` has `revocation` or has room for it. Such a node
     /// republishes every entry that it holds, so its directory shows both.
     pub(super) fn reaches(
         &self,
         revocation: &Revocation,
-        (gossip, boot): (&gossip::Machine, Boot),
+        (gossip, instance): (&gossip::Machine, InstanceId),
         now: u64,
     ) -> bool {
         let entry = revocation.entry();
-        let has_room = gossip.directory(boot).is_none_or(|directory| {
+        let has_room = gossip.directory(instance).is_none_or(|directory| {
             let held = directory.reserved().filter_map(Revocation::read);
             directory.len() < ENTRIES_MAX
                 || directory.get(&entry) > 0
@@ -65,7 +65,7 @@ impl LegacyEntries {
 }
 
 /// Iterates over the live nodes that predate records. Both such releases advertise version 0.1.0.
-pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = Boot> {
+pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = InstanceId> {
     let live = gossip.views().map(|view| view.member).filter(|member| member.state.is_live());
     let older = live.filter(|member| {
         let version = member.notes.iter().find(|(key, _)| *key == NOTE_PROGRAM);

@@ -103,8 +103,9 @@ impl Node {
         let Revocations { list, legacy, token_ports, trusted_issuers, login_issuer, .. } =
             &self.revocations;
         let gossip = self.gossip();
-        let older =
-            || gossip.into_iter().flat_map(|it| older_nodes(it).map(move |boot| (it, boot)));
+        let older = || {
+            gossip.into_iter().flat_map(|it| older_nodes(it).map(move |instance| (it, instance)))
+        };
         let is_isolated = !self.join_failures().is_empty();
         let mut receipt = Receipt {
             added: None,
