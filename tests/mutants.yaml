@@ -553,12 +553,12 @@
   killed-by: { tests: [server::calls] }
 - name: response-from-another-worker-is-lost
   file: core/src/server/worker/dispatch.rs
-  find: "ToWorker::CalleeEvent { call, word } => self.callee_event(call, word),"
+  find: ToWorker::CalleeEvent { call, event } => self.callee_event(call, event),
   replace: "ToWorker::CalleeEvent { .. } => {}"
   killed-by: { tests: [server::calls] }
 - name: a-call-to-a-tunnel-that-is-gone-is-not-answered
   file: core/src/server/worker/calls.rs
-  find: self.send_to_caller(call, Word::Reset(reset));
+  find: self.send_to_caller(call, StreamEvent::Reset(reset));
   replace: let _ = reset;
   killed-by: { tests: [server::calls] }
 - name: internal-headers-reach-the-client
@@ -568,7 +568,7 @@
   killed-by: { tests: [server::calls] }
 - name: credit-is-not-forwarded-to-the-callee
   file: core/src/proxy/call/mod.rs
-  find: out.push_back(Action::ToCallee(place, Word::Credit(count)));
+  find: out.push_back(Action::ToCallee(place, StreamEvent::Credit(count)));
   replace: let _ = (place, count);
   killed-by: { tests: [server::calls] }
 - name: drain-ignores-its-delay
@@ -715,7 +715,7 @@
   killed-by: { tests: [agent::retry] }
 - name: connection-of-an-aborted-call-is-kept
   file: core/src/agent/services/mod.rs
-  find: "self.send(cx.io, route, Word::Reset(Reset { reason, started: true }));"
+  find: "self.send(cx.io, route, StreamEvent::Reset(Reset { reason, started: true }));"
   replace: "let _ = Reset { reason, started: true };"
   killed-by: { tests: [agent::forward] }
 - name: a-route-matches-part-of-a-segment
@@ -884,8 +884,8 @@
   killed-by: { tests: [server::link_failures] }
 - name: the-end-of-a-request-that-waits-for-a-link-is-lost
   file: core/src/server/tunnel/streams.rs
-  find: waiting.tail = Some(word);
-  replace: drop(word);
+  find: waiting.tail = Some(event);
+  replace: drop(event);
   killed-by: { tests: [server::link_failures] }
 - name: lost-link-is-not-reported-to-the-node
   file: core/src/server/worker/links.rs
@@ -924,8 +924,8 @@
   killed-by: { tests: [server::link_failures] }
 - name: relayed-bytes-are-not-credited
   file: core/src/proxy/call/mod.rs
-  find: credit.on_forwarded(length(&word));
-  replace: credit.on_forwarded(length(&word).min(0));
+  find: credit.on_forwarded(length(&event));
+  replace: credit.on_forwarded(length(&event).min(0));
   killed-by: { tests: [server::links] }
 - name: response-is-truncated-when-the-service-stops-reading
   file: core/src/proxy/call/retry.rs
@@ -1273,8 +1273,8 @@
 # TCP endpoints, the snapshot, quotas and the ACME client
 - name: a-reset-reaches-a-tcp-service-as-a-fin
   file: core/src/agent/services/tcp.rs
-  find: Word::Reset(reset) => stream.reset(now, reset.reason),
-  replace: Word::Reset(_) => stream.send(now, BytesMut::new(), true),
+  find: StreamEvent::Reset(reset) => stream.reset(now, reset.reason),
+  replace: StreamEvent::Reset(_) => stream.send(now, BytesMut::new(), true),
   killed-by: { simulator: run --scenario tcp }
 - name: half-open-health-check-sends-a-fin
   file: core/src/agent/health/mod.rs

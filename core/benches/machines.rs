@@ -9,7 +9,7 @@ use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::http1::{client, server};
 use pico_core::http2;
 use pico_core::id::StreamId;
-use pico_core::rpc::{self, Word};
+use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Instant, Limits, Machine, Outbox, Seed, ws};
 use std::sync::Arc;
 
@@ -192,10 +192,10 @@ fn rpc_call(bencher: Bencher) {
                 }
             });
             let stream = opened;
-            let word = Word::Response { head: reply, end: false };
-            agent.handle(NOW, rpc::Input::Say { stream, word });
-            let word = Word::Data { bytes, end: true };
-            agent.handle(NOW, rpc::Input::Say { stream, word });
+            let event = StreamEvent::Response { head: reply, end: false };
+            agent.handle(NOW, rpc::Input::Say { stream, word: event });
+            let event = StreamEvent::Data { bytes, end: true };
+            agent.handle(NOW, rpc::Input::Say { stream, word: event });
             pass(&mut agent, &mut node, |action| drop(black_box(action)));
         });
 }

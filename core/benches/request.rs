@@ -12,7 +12,7 @@ use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::http1::client;
 use pico_core::id::{ConnId, ConnIds, Side, StreamId, WorkerId};
 use pico_core::node::{ControlPlane, Message, NodeConfig, Worker};
-use pico_core::rpc::{self, Word};
+use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Instant, Limits, Machine as _, Seed, tunnel, ws};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -158,8 +158,11 @@ impl Stage {
     fn serve(&mut self, request: BytesMut, head: ResponseHead, body: BytesMut) {
         self.tell(Input::Received { conn: self.client, bytes: request });
         let stream = self.pass().expect("agent receives a call");
-        for word in [Word::Response { head, end: false }, Word::Data { bytes: body, end: true }] {
-            self.agent.handle(NOW, tunnel::Input::Rpc(rpc::Input::Say { stream, word }));
+        for event in [
+            StreamEvent::Response { head, end: false },
+            StreamEvent::Data { bytes: body, end: true },
+        ] {
+            self.agent.handle(NOW, tunnel::Input::Rpc(rpc::Input::Say { stream, word: event }));
         }
         self.pass();
     }

@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::id::StreamId;
-use pico_core::rpc::{self, Action, Identity, Input, Role, Word};
+use pico_core::rpc::{self, Action, Identity, Input, Role, StreamEvent};
 use pico_core::{Instant, Limits, Machine as _};
 use std::sync::Arc;
 
@@ -33,7 +33,7 @@ fn main() {
 
     let stream = agent.accepted.expect("the agent received the request");
     let head = ResponseHead::new(StatusCode::OK, b"OK", Fields::new());
-    agent.send(now, stream, Word::Response { head, end: false });
+    agent.send(now, stream, StreamEvent::Response { head, end: false });
     agent.unsent = BytesMut::from("stored");
     agent.send_body(now, stream);
     run_until_idle(now, &mut node, &mut agent);
@@ -110,7 +110,7 @@ impl Peer {
                     println!("{name}: received {} {}", head.method, head.target().escape_ascii());
                     self.accepted = Some(stream);
                 }
-                Action::Said { stream, word, .. } => self.handle_event(now, stream, word),
+                Action::Said { stream, word: event, .. } => self.handle_event(now, stream, event),
                 Action::Closed(reason) => panic!("the connection failed: {reason:?}"),
                 Action::RoundTrip(_)
                 | Action::PeerDrains
@@ -124,28 +124,28 @@ impl Peer {
         }
     }
 
-    fn handle_event(&mut self, now: Instant, stream: StreamId, event: Word) {
+    fn handle_event(&mut self, now: Instant, stream: StreamId, event: StreamEvent) {
         let name = self.name;
         match event {
-            Word::Credit(count) => {
+            StreamEvent::Credit(count) => {
                 println!("{name}: may send {count} more bytes");
                 self.credit += count;
                 self.send_body(now, stream);
             }
-            Word::Response { head, .. } => {
+            StreamEvent::Response { head, .. } => {
                 println!("{name}: received {}", head.status);
                 self.status = Some(head.status);
             }
-            Word::Data { bytes, end } => {
+            StreamEvent::Data { bytes, end } => {
                 self.received.extend_from_slice(&bytes);
                 // Report the bytes as consumed, or the sender stops after one window.
-                self.send(now, stream, Word::Credit(bytes.len()));
+                self.send(now, stream, StreamEvent::Credit(bytes.len()));
                 if end {
                     println!("{name}: received a body of {} bytes", self.received.len());
                 }
             }
-            Word::Reset(reset) => panic!("the call failed: {:?}", reset.reason),
-            Word::Request { .. } | Word::Trailers(_) => {}
+            StreamEvent::Reset(reset) => panic!("the call failed: {:?}", reset.reason),
+            StreamEvent::Request { .. } | StreamEvent::Trailers(_) => {}
         }
     }
 
@@ -159,10 +159,10 @@ impl Peer {
         let bytes = self.unsent.split_to(count);
         let end = self.unsent.is_empty();
         println!("{}: sends {count} bytes", self.name);
-        self.send(now, stream, Word::Data { bytes, end });
+        self.send(now, stream, StreamEvent::Data { bytes, end });
     }
 
-    fn send(&mut self, now: Instant, stream: StreamId, event: Word) {
+    fn send(&mut self, now: Instant, stream: StreamId, event: StreamEvent) {
         self.rpc.handle(now, Input::Say { stream, word: event });
     }
 }

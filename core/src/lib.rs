@@ -293,7 +293,7 @@
 //!    request and its response are a *call*.
 //! 2. The worker looks up the endpoint's upstreams and chooses a target
 //!    ([`routing::Place`]): either a local tunnel, or a link to another node that owns a tunnel.
-//! 3. The call travels as stream events ([`rpc::Word`]): headers, data, trailers, credit and
+//! 3. The call travels as stream events ([`rpc::StreamEvent`]): headers, data, trailers, credit and
 //!    resets. They are passed in memory within a worker, as messages between workers, and as frames
 //!    on links and tunnels.
 //! 4. The agent turns the events into an HTTP request to its service. The response returns along

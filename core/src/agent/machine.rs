@@ -286,9 +286,9 @@ impl Agent {
                         }
                     });
                 }
-                UplinkEvent::Rpc(rpc::Action::Said { stream, tag, word }) => {
+                UplinkEvent::Rpc(rpc::Action::Said { stream, tag, word: stream_event }) => {
                     if let Some(call) = tag.or_else(|| self.calls.find_untagged(stream)) {
-                        self.serve(|services, cx| services.forward(cx, call, word));
+                        self.serve(|services, cx| services.forward(cx, call, stream_event));
                     }
                 }
                 event => self.dispatch(conn, at, event),

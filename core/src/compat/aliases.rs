@@ -1,6 +1,7 @@
 //! The former names of renamed types.
 
 pub use crate::basics::id::InstanceId as Boot;
+pub use crate::protocols::rpc::StreamEvent as Word;
 pub use crate::protocols::tunnel::HandshakeEvent as Shaken;
 pub use crate::routing::PeerHealth as Standing;
 

@@ -9,7 +9,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Address, Port};
 use crate::protocols::head::RequestHead;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::routing::{Change, EndpointId, Peers, Place, RouteKey, Routes, Tried};
 use crate::server::message::{self, CallId, Message, ToNode, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
@@ -31,7 +31,7 @@ pub enum Letter {
         /// The call that the event belongs to.
         call: CallId,
         /// The stream event.
-        word: Word,
+        word: StreamEvent,
     },
     /// Carries a request forwarded by another node to the worker that owns the tunnel. Unlike
     /// `Ask`, the request is not queued if the tunnel is at its stream limit.
@@ -41,14 +41,14 @@ pub enum Letter {
         /// The call that the request starts.
         call: CallId,
         /// The stream event that holds the request head.
-        word: Word,
+        word: StreamEvent,
     },
     /// Carries a callee's stream event to the caller's worker.
     Answer {
         /// The call that the event belongs to.
         call: CallId,
         /// The stream event.
-        word: Word,
+        word: StreamEvent,
     },
     /// Worker to control plane: the worker found no upstream for this call, and requests newer
     /// routes before failing it.
@@ -214,9 +214,12 @@ impl From<Box<message::PendingCall>> for Box<PendingCall> {
 
 /// Generates both conversions from rows of the form `[Letter = Message fields]`. The `status` module
 /// converts `Inquire` and `Reported`.
+///
+/// A field with two names is written as `name_in_message: name_in_letter`.
 macro_rules! conversions {
     ($($to:pat => $machine:ident($kind:ident) {
-        $([$old:ident = $new:ident $(($($arg:ident),*))? $({ $($field:ident),* })?])*
+        $([$old:ident = $new:ident $(($($arg:ident),*))?
+            $({ $($field:ident $(: $was:ident)?),* })?])*
     })*) => {
         impl Letter {
             /// Converts the letter, or returns `None` if it means nothing to the recipient `to`.
@@ -224,7 +227,7 @@ macro_rules! conversions {
             #[allow(unreachable_patterns, reason = "of several rows for a letter, the first applies")]
             pub fn into_message(self, to: Address) -> Option<Message> {
                 Some(match (to, self) {
-                    $($(($to, Self::$old $(($($arg),*))? $({ $($field),* })?) => {
+                    $($(($to, Self::$old $(($($arg),*))? $({ $($($was:)? $field),* })?) => {
                         Message::$machine($kind::$new $(($($arg.into()),*))? $({ $($field),* })?)
                     })*)*
                     (Address::Verifier, Self::Verify { worker, port, token, again }) => {
@@ -261,7 +264,7 @@ macro_rules! conversions {
             pub fn from_message(message: Message) -> Option<Self> {
                 Some(match message {
                     $($(Message::$machine($kind::$new $(($($arg),*))? $({ $($field),* })?) => {
-                        Self::$old $(($($arg.into()),*))? $({ $($field),* })?
+                        Self::$old $(($($arg.into()),*))? $({ $($($was:)? $field),* })?
                     })*)*
                     Message::Node(ToNode::Quota(request)) => {
                         Self::Usage(Usage::from_request(request))
@@ -303,9 +306,9 @@ conversions! {
         [Parted = Closed (a)]
     }
     Address::Worker(_) => Worker(ToWorker) {
-        [Ask = CallerEvent { to, call, word }]
-        [Relay = RelayedRequest { to, call, word }]
-        [Answer = CalleeEvent { call, word }]
+        [Ask = CallerEvent { to, call, event: word }]
+        [Relay = RelayedRequest { to, call, event: word }]
+        [Answer = CalleeEvent { call, event: word }]
         [Sought = RetryRouting (a)]
         [OfferShortcut = OfferShortcut { tunnel, first, wanted }]
         [Routes = Routes (a)]

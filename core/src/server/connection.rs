@@ -15,7 +15,7 @@ use crate::basics::wall::Wall;
 use crate::interface::host::{Event, Port};
 use crate::interface::note::{Note, Why};
 use crate::protocols::http1::server::Request;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::proxy::answer::Reply;
 use crate::proxy::call::{Call, Outcome, Placement, Remainder};
 use crate::proxy::traffic::Sample;
@@ -111,7 +111,7 @@ pub(super) trait Connection {
     fn visit_calls(&mut self, _visit: &mut dyn FnMut(&mut Call)) {}
 
     /// Handles a stream event from the callee, for the call with serial number `serial`.
-    fn callee_event(&mut self, _now: Instant, _serial: u64, _word: Word) {}
+    fn callee_event(&mut self, _now: Instant, _serial: u64, _event: StreamEvent) {}
 
     /// Delivers the response to an admin request ([`Action::Admin`]) or gossip sync request
     /// ([`Action::Consult`]).
@@ -184,9 +184,9 @@ pub(super) enum Action {
     /// Log an event of a login.
     LogLogin(Box<super::login::Notice>),
     /// Send a stream event of a call to the callee.
-    Ask(Place, CallId, Word),
+    Ask(Place, CallId, StreamEvent),
     /// Send a stream event of a call to the caller.
-    Answer(CallId, Word),
+    Answer(CallId, StreamEvent),
     /// Forward the rest of this call's request body, for which the client no longer waits.
     Detach(CallId, Box<Remainder>),
     /// A proxied call has ended, so the load balancer counts one call fewer in flight at this

@@ -29,7 +29,7 @@ use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{Action, Address, Port};
 use crate::protocols::head::RequestHead;
 use crate::protocols::protection::{AccessReport, Protection};
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{
     AgentState, Ejection, EndpointId, Peers, Place, RouteChange, RouteKey, Routes, Tried,
@@ -234,7 +234,7 @@ pub enum ToWorker {
         /// The call that the event belongs to.
         call: CallId,
         /// The stream event.
-        word: Word,
+        event: StreamEvent,
     },
     /// A request that another node forwarded, for a tunnel of this worker. Unlike a
     /// `CallerEvent`, the request is not queued if the tunnel is at its stream limit.
@@ -244,14 +244,14 @@ pub enum ToWorker {
         /// The call that the request starts.
         call: CallId,
         /// The stream event that holds the request head.
-        word: Word,
+        event: StreamEvent,
     },
     /// A callee's stream event, for a caller on this worker.
     CalleeEvent {
         /// The call that the event belongs to.
         call: CallId,
         /// The stream event.
-        word: Word,
+        event: StreamEvent,
     },
     /// Returns a call from [`ToNode::FindUpstream`], so that the worker routes it again. The
     /// latest routes are sent before this message.

@@ -468,7 +468,7 @@ fn kind(entry: &Entry) -> (&str, &str) {
 /// Summarizes a message between workers.
 fn describe_message(text: &str) -> String {
     let word = ["Request", "Response", "Data", "Trailers", "Reset", "Credit"];
-    let found = word.iter().find(|word| text.contains(&format!("word: {word}")));
+    let found = word.iter().find(|word| text.contains(&format!("event: {word}")));
     match found {
         Some(&"Reset") => {
             let why = text.split_once("reason: ").map(|(_, rest)| rest);

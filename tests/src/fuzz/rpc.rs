@@ -4,13 +4,13 @@
 use super::rpc_wire;
 use crate::choices::Choices;
 use crate::hash::Hash;
-use crate::laws::tunnel::sum_word;
+use crate::laws::tunnel::sum_stream_event;
 use crate::laws::{Event, Seen, Subject};
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::id::StreamId;
-use pico_core::rpc::{self, Action, Identity, Input, Reset, Role, Word};
+use pico_core::rpc::{self, Action, Identity, Input, Reset, Role, StreamEvent};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -133,8 +133,8 @@ impl Subject for World {
             Step::Say { stream, operation: Operation::Tag(tag) } => {
                 Input::Tag { stream: *stream, tag: *tag }
             }
-            Step::Say { stream, operation } => match self.word(*stream, operation) {
-                Some(word) => Input::Say { stream: *stream, word },
+            Step::Say { stream, operation } => match self.stream_event(*stream, operation) {
+                Some(event) => Input::Say { stream: *stream, word: event },
                 None => return Vec::new(),
             },
             Step::Room(room) => Input::Room(*room),
@@ -157,7 +157,7 @@ impl Subject for World {
                 assert!(self.calls.insert(stream, call).is_none(), "{stream:?} was opened twice");
                 seen.event("in", &action);
             }
-            Action::Said { stream, tag, word } => self.on_event(stream, tag, word, seen),
+            Action::Said { stream, tag, word: event } => self.on_event(stream, tag, event, seen),
             Action::RoundTrip(_)
             | Action::PeerDrains
             | Action::Drained
@@ -207,9 +207,9 @@ impl Subject for World {
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other variants are hashed via Debug")]
     fn sum_action(action: &Action<u64>, sum: &mut Hash) {
         match action {
-            Action::Said { stream, tag, word } => {
+            Action::Said { stream, tag, word: event } => {
                 sum.shown(tag);
-                sum_word(*stream, word, sum);
+                sum_stream_event(*stream, event, sum);
             }
             _ => sum.shown(action),
         }
@@ -248,7 +248,7 @@ impl World {
     }
 
     /// Converts `operation` to a stream event, or returns `None` if the call's state forbids it.
-    fn word(&mut self, stream: StreamId, operation: &Operation) -> Option<Word> {
+    fn stream_event(&mut self, stream: StreamId, operation: &Operation) -> Option<StreamEvent> {
         let call = self.calls.get_mut(&stream)?;
         match operation {
             Operation::Response { head, end } => {
@@ -263,7 +263,7 @@ impl World {
                     _ if end => Stage::Ended,
                     _ => Stage::Body,
                 };
-                Some(Word::Response { head: head.clone(), end })
+                Some(StreamEvent::Response { head: head.clone(), end })
             }
             Operation::Data { len, end } => {
                 if !matches!(call.outbound, Stage::Body | Stage::Raw) {
@@ -277,42 +277,48 @@ impl World {
                 if *end {
                     call.outbound = Stage::Ended;
                 }
-                Some(Word::Data { bytes: BytesMut::from(&vec![b'd'; len][..]), end: *end })
+                Some(StreamEvent::Data { bytes: BytesMut::from(&vec![b'd'; len][..]), end: *end })
             }
             Operation::Trailers(fields) => {
                 if call.outbound != Stage::Body {
                     return None;
                 }
                 call.outbound = Stage::Ended;
-                Some(Word::Trailers(fields.clone()))
+                Some(StreamEvent::Trailers(fields.clone()))
             }
             Operation::Reset => {
                 self.calls.remove(&stream);
-                Some(Word::Reset(Reset { reason: Reason::Canceled, started: true }))
+                Some(StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true }))
             }
             Operation::Credit(count) => {
                 let count = call.unconsumed.min(*count);
                 call.unconsumed -= count;
-                Some(Word::Credit(count))
+                Some(StreamEvent::Credit(count))
             }
             Operation::Tag(_) => None,
         }
     }
 
-    fn on_event(&mut self, stream: StreamId, tag: Option<u64>, word: Word, seen: &mut Seen) {
+    fn on_event(
+        &mut self,
+        stream: StreamId,
+        tag: Option<u64>,
+        event: StreamEvent,
+        seen: &mut Seen,
+    ) {
         let lane = format!("call {}", stream.0);
         let Some(call) = self.calls.get_mut(&stream) else {
-            panic!("{word:?} for an unknown call")
+            panic!("{event:?} for an unknown call")
         };
-        match word {
-            Word::Request { .. } => panic!("a request in the middle of a call"),
-            Word::Response { ref head, .. } => {
+        match event {
+            StreamEvent::Request { .. } => panic!("a request in the middle of a call"),
+            StreamEvent::Response { ref head, .. } => {
                 if head.status.as_u16() == 101 && call.outbound == Stage::Body {
                     call.outbound = Stage::Raw;
                 }
-                seen.event(&lane, &(tag, &word));
+                seen.event(&lane, &(tag, &event));
             }
-            Word::Data { bytes, end } => {
+            StreamEvent::Data { bytes, end } => {
                 assert!(end || !bytes.is_empty(), "an empty chunk of data");
                 call.unconsumed += bytes.len();
                 seen.bytes(&lane, &format!("body of {tag:?}"), &bytes);
@@ -320,13 +326,13 @@ impl World {
                     seen.event(&lane, &(tag, "end"));
                 }
             }
-            Word::Credit(count) => {
+            StreamEvent::Credit(count) => {
                 call.credit += count;
                 seen.count(&lane, &format!("credit of {tag:?}"), count);
             }
-            Word::Trailers(_) => seen.event(&lane, &(tag, &word)),
-            Word::Reset(_) => {
-                seen.event(&lane, &(tag, &word));
+            StreamEvent::Trailers(_) => seen.event(&lane, &(tag, &event)),
+            StreamEvent::Reset(_) => {
+                seen.event(&lane, &(tag, &event));
                 self.calls.remove(&stream);
             }
         }

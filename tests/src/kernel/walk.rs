@@ -9,7 +9,7 @@ use core::hash::Hasher;
 use core::net::{IpAddr, SocketAddr};
 use pico_core::host::{Action, Input};
 use pico_core::node::Message;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::Letter;
 
 /// Adapts the trace hash to [`core::hash::Hash`]. Every integer is hashed as 64 bits, so the result
@@ -137,20 +137,20 @@ fn letter<L: Debug + 'static>(hash: &mut Hash, letter: &L) {
     let released = message.cloned().and_then(Letter::from_message);
     let Some(letter) = released else { return };
     match &letter {
-        Letter::Ask { to, call, word: Word::Data { bytes, end } } => {
+        Letter::Ask { to, call, word: StreamEvent::Data { bytes, end } } => {
             add(hash, 41, (to, call.worker, call.conn, call.serial, end));
             hash.bytes(bytes);
         }
-        Letter::Answer { call, word: Word::Data { bytes, end } } => {
+        Letter::Answer { call, word: StreamEvent::Data { bytes, end } } => {
             add(hash, 42, (call.worker, call.conn, call.serial, end));
             hash.bytes(bytes);
         }
         Letter::Routes(routes) => add(hash, 43, routes.len()),
-        Letter::Answer { word: Word::Reset(reset), .. } => {
+        Letter::Answer { word: StreamEvent::Reset(reset), .. } => {
             sometimes!(NotStarted if !reset.started);
             hash.shown(&letter);
         }
-        Letter::Ask { word: Word::Request { .. }, .. } | Letter::Relay { .. } => {
+        Letter::Ask { word: StreamEvent::Request { .. }, .. } | Letter::Relay { .. } => {
             sometimes!(AcrossWorkers);
             hash.shown(&letter);
         }

@@ -8,7 +8,7 @@ use bytes::{Buf as _, BytesMut};
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::id::{InstanceId, StreamId};
-use pico_core::rpc::{self, Identity, Reset, Role, Word};
+use pico_core::rpc::{self, Identity, Reset, Role, StreamEvent};
 use pico_core::tunnel::{Action, Input, Machine};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed};
 use std::collections::BTreeMap;
@@ -113,12 +113,12 @@ impl CallTable {
         };
         let at = which % self.calls.len().max(1);
         let (stream, call) = self.calls.iter_mut().nth(at)?;
-        let word = call.word(act, stream.0)?;
+        let event = call.stream_event(act, stream.0)?;
         let stream = *stream;
-        if matches!(word, Word::Reset(_)) {
+        if matches!(event, StreamEvent::Reset(_)) {
             self.calls.remove(&stream);
         }
-        Some(rpc::Input::Say { stream, word })
+        Some(rpc::Input::Say { stream, word: event })
     }
 
     fn open(&mut self, tunnel: &Machine<u32>, end: bool) -> rpc::Input<u32> {
@@ -141,13 +141,15 @@ impl CallTable {
                 let call = Call { out: Out::Head, credit: 0, unconsumed: 0, sent: 0 };
                 self.calls.insert(*stream, call);
             }
-            rpc::Action::Said { stream, word, .. } => {
+            rpc::Action::Said { stream, word: event, .. } => {
                 let Some(call) = self.calls.get_mut(stream) else { return };
-                match word {
-                    Word::Credit(count) => call.credit += count,
-                    Word::Data { bytes, .. } => call.unconsumed += bytes.len(),
-                    Word::Reset(_) => drop(self.calls.remove(stream)),
-                    Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {}
+                match event {
+                    StreamEvent::Credit(count) => call.credit += count,
+                    StreamEvent::Data { bytes, .. } => call.unconsumed += bytes.len(),
+                    StreamEvent::Reset(_) => drop(self.calls.remove(stream)),
+                    StreamEvent::Request { .. }
+                    | StreamEvent::Response { .. }
+                    | StreamEvent::Trailers(_) => {}
                 }
             }
             rpc::Action::Ready(_)
@@ -166,7 +168,7 @@ impl CallTable {
 
 impl Call {
     /// Converts `act` to a stream event, or returns `None` if the call's state does not allow it.
-    pub(super) fn word(&mut self, act: &Act, key: u64) -> Option<Word> {
+    pub(super) fn stream_event(&mut self, act: &Act, key: u64) -> Option<StreamEvent> {
         match *act {
             Act::Respond(_, interim, end) if self.out == Out::Head => {
                 let status = if interim { StatusCode::PROCESSING } else { StatusCode::OK };
@@ -174,7 +176,7 @@ impl Call {
                     self.out = if end { Out::Ended } else { Out::Body };
                 }
                 let head = ResponseHead::new(status, b"", fields());
-                Some(Word::Response { head, end: end && !interim })
+                Some(StreamEvent::Response { head, end: end && !interim })
             }
             Act::Data(_, len, end) if self.out == Out::Body => {
                 let bytes = keyed(key, self.sent, len.min(self.credit));
@@ -184,17 +186,19 @@ impl Call {
                     self.out = Out::Ended;
                 }
                 let some = end || !bytes.is_empty();
-                some.then(|| Word::Data { bytes: BytesMut::from(&bytes[..]), end })
+                some.then(|| StreamEvent::Data { bytes: BytesMut::from(&bytes[..]), end })
             }
             Act::Trailers(_) if self.out == Out::Body => {
                 self.out = Out::Ended;
-                Some(Word::Trailers(fields()))
+                Some(StreamEvent::Trailers(fields()))
             }
-            Act::Reset(_) => Some(Word::Reset(Reset { reason: Reason::Canceled, started: true })),
+            Act::Reset(_) => {
+                Some(StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true }))
+            }
             Act::Take(_, most) => {
                 let count = most.min(self.unconsumed);
                 self.unconsumed -= count;
-                (count > 0).then_some(Word::Credit(count))
+                (count > 0).then_some(StreamEvent::Credit(count))
             }
             Act::Open(_)
             | Act::Respond(..)
@@ -360,7 +364,9 @@ impl Subject for Tunnel {
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other variants are hashed via Debug")]
     fn sum_input(input: &Input<u32>, sum: &mut Hash) {
         match input {
-            Input::Rpc(rpc::Input::Say { stream, word }) => sum_word(*stream, word, sum),
+            Input::Rpc(rpc::Input::Say { stream, word: event }) => {
+                sum_stream_event(*stream, event, sum)
+            }
             _ => sum.shown(input),
         }
     }
@@ -368,9 +374,9 @@ impl Subject for Tunnel {
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other variants are hashed via Debug")]
     fn sum_action(action: &Action<u32>, sum: &mut Hash) {
         match action {
-            Action::Rpc(rpc::Action::Said { stream, tag, word }) => {
+            Action::Rpc(rpc::Action::Said { stream, tag, word: event }) => {
                 sum.shown(tag);
-                sum_word(*stream, word, sum);
+                sum_stream_event(*stream, event, sum);
             }
             _ => sum.shown(action),
         }
@@ -415,31 +421,34 @@ fn fields() -> Fields {
 
 /// Adds a stream event to the trace hash. Data is hashed as raw bytes, because formatting it is
 /// slow.
-pub(crate) fn sum_word(stream: StreamId, word: &Word, sum: &mut Hash) {
+pub(crate) fn sum_stream_event(stream: StreamId, event: &StreamEvent, sum: &mut Hash) {
     sum.number(stream.0);
-    if let Word::Data { bytes, end } = word {
+    if let StreamEvent::Data { bytes, end } = event {
         sum.bytes(bytes);
         sum.shown(end);
     } else {
-        sum.shown(word);
+        sum.shown(event);
     }
 }
 
 /// Records an action for comparison between runs. Each call's stream events and its flow-control
 /// credit are recorded as separate sequences, so their relative order is not compared.
 fn record(who: &str, action: &Action<u32>, seen: &mut Seen) {
-    if let Action::Rpc(rpc::Action::Said { stream, word, tag }) = action {
+    if let Action::Rpc(rpc::Action::Said { stream, word: event, tag }) = action {
         let lane = format!("{who} {stream:?}");
-        match word {
-            Word::Credit(count) => seen.count(&format!("{lane} credit"), "credit", *count),
-            Word::Data { bytes, end } => {
+        match event {
+            StreamEvent::Credit(count) => seen.count(&format!("{lane} credit"), "credit", *count),
+            StreamEvent::Data { bytes, end } => {
                 seen.bytes(&lane, "data", bytes);
                 if *end {
                     seen.event(&lane, &"end");
                 }
             }
-            Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) | Word::Reset(_) => {
-                seen.event(&lane, &(tag, word));
+            StreamEvent::Request { .. }
+            | StreamEvent::Response { .. }
+            | StreamEvent::Trailers(_)
+            | StreamEvent::Reset(_) => {
+                seen.event(&lane, &(tag, event));
             }
         }
     } else {

@@ -21,7 +21,7 @@ use pico_core::internal::admin;
 use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{DriverRequest, Message, NodeConfig, Worker as Machine};
 use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
-use pico_core::rpc::{Role, Word};
+use pico_core::rpc::{Role, StreamEvent};
 use pico_core::server::CallId;
 use pico_core::{Instant, Limits, Outbox, Reason, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -158,14 +158,14 @@ impl Worker {
     fn send_event(&mut self, which: usize, act: &Act) -> Option<Event<Self>> {
         let at = which.checked_rem(self.calls.len())?;
         let (id, (to, call)) = self.calls.iter_mut().nth(at)?;
-        let word = call.word(act, id.serial)?;
+        let event = call.stream_event(act, id.serial)?;
         let (id, to) = (*id, *to);
-        if matches!(word, Word::Reset(_)) {
+        if matches!(event, StreamEvent::Reset(_)) {
             self.calls.remove(&id);
         }
         Some(Self::message(match to {
-            Some(to) => ToWorker::CallerEvent { to, call: id, word },
-            None => ToWorker::CalleeEvent { call: id, word },
+            Some(to) => ToWorker::CallerEvent { to, call: id, event },
+            None => ToWorker::CalleeEvent { call: id, event },
         }))
     }
 
@@ -176,19 +176,23 @@ impl Worker {
         let out = if end { Out::Ended } else { Out::Body };
         self.calls.insert(call, (Some(to), Call { out, credit: 0, unconsumed: 0, sent: 0 }));
         let head = RequestHead::new(Method::POST, b"/call", Fields::new());
-        Some(Self::message(ToWorker::CallerEvent { to, call, word: Word::Request { head, end } }))
+        Some(Self::message(ToWorker::CallerEvent {
+            to,
+            call,
+            event: StreamEvent::Request { head, end },
+        }))
     }
 
     fn on_message(&mut self, letter: Message, seen: &mut Seen) {
         if let Message::Worker(
-            ToWorker::CallerEvent { call, word, .. } | ToWorker::CalleeEvent { call, word },
+            ToWorker::CallerEvent { call, event, .. } | ToWorker::CalleeEvent { call, event },
         ) = &letter
         {
-            self.track_event(*call, word);
+            self.track_event(*call, event);
         }
         if let Message::Worker(
-            ToWorker::CallerEvent { call, word: Word::Data { bytes, end }, .. }
-            | ToWorker::CalleeEvent { call, word: Word::Data { bytes, end } },
+            ToWorker::CallerEvent { call, event: StreamEvent::Data { bytes, end }, .. }
+            | ToWorker::CalleeEvent { call, event: StreamEvent::Data { bytes, end } },
         ) = &letter
             && !self.half_closed
             && !self.linked
@@ -210,17 +214,19 @@ impl Worker {
     }
 
     /// Updates the call's state for a stream event that the worker sends to the other worker.
-    fn track_event(&mut self, id: CallId, word: &Word) {
-        if matches!(word, Word::Request { .. }) {
+    fn track_event(&mut self, id: CallId, event: &StreamEvent) {
+        if matches!(event, StreamEvent::Request { .. }) {
             let call = Call { out: Out::Head, credit: 0, unconsumed: 64 * 1024, sent: 0 };
             self.calls.insert(id, (None, call));
         }
         let Some((_, call)) = self.calls.get_mut(&id) else { return };
-        match word {
-            Word::Credit(count) => call.credit = call.credit.saturating_add(*count),
-            Word::Data { bytes, .. } => call.unconsumed += bytes.len(),
-            Word::Reset(_) => drop(self.calls.remove(&id)),
-            Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {}
+        match event {
+            StreamEvent::Credit(count) => call.credit = call.credit.saturating_add(*count),
+            StreamEvent::Data { bytes, .. } => call.unconsumed += bytes.len(),
+            StreamEvent::Reset(_) => drop(self.calls.remove(&id)),
+            StreamEvent::Request { .. }
+            | StreamEvent::Response { .. }
+            | StreamEvent::Trailers(_) => {}
         }
     }
 }

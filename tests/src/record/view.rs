@@ -7,7 +7,7 @@ use core::time::Duration;
 use pico_core::host::{Action, Input, Port};
 use pico_core::id::ConnId;
 use pico_core::note::Note;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::{agent, server};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -219,11 +219,11 @@ impl Normalize for agent::Letter {
 impl Normalize for server::Letter {
     fn normalize(&self, lane: &str, view: &mut View<'_>) {
         match self {
-            Self::Ask { call, word, .. }
-            | Self::Relay { call, word, .. }
-            | Self::Answer { call, word } => {
+            Self::Ask { call, word: event, .. }
+            | Self::Relay { call, word: event, .. }
+            | Self::Answer { call, word: event } => {
                 let lane = view.masked(&format!("{lane} call {call:?}"));
-                view.word(&lane, word);
+                view.stream_event(&lane, event);
             }
             // Drain notifications come from several state machines in no fixed order, so they get
             // separate event sequences.
@@ -265,18 +265,18 @@ impl Normalize for server::Letter {
 }
 
 impl View<'_> {
-    fn word(&mut self, lane: &str, word: &Word) {
-        match word {
-            Word::Data { bytes, end } => {
+    fn stream_event(&mut self, lane: &str, event: &StreamEvent) {
+        match event {
+            StreamEvent::Data { bytes, end } => {
                 self.seen.bytes(lane, "data", bytes);
                 if *end {
                     self.event(lane, &"the end");
                 }
             }
-            Word::Credit(_) => {}
-            Word::Request { head, end } => self.head(lane, head, *end),
-            Word::Response { head, end } => self.head(lane, head, *end),
-            Word::Trailers(_) | Word::Reset(_) => self.event(lane, word),
+            StreamEvent::Credit(_) => {}
+            StreamEvent::Request { head, end } => self.head(lane, head, *end),
+            StreamEvent::Response { head, end } => self.head(lane, head, *end),
+            StreamEvent::Trailers(_) | StreamEvent::Reset(_) => self.event(lane, event),
         }
     }
 

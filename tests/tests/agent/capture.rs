@@ -12,7 +12,7 @@ use pico_core::http2::server as http2;
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::agent::InProcess;
 use pico_core::internal::capture::CaptureOptions;
-use pico_core::rpc::{self, Word};
+use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Machine as _, Seed};
 use pico_tests::inspector::Inspector;
 use serde_json::{Value, json};
@@ -89,7 +89,7 @@ fn streaming_body_is_captured_live_and_forwarded_beyond_the_capture_limit() {
     let local = accept(&mut rig);
     rig.wait(Duration::from_millis(2));
     node.say(&mut rig, call, data(b"ping", false));
-    node.say(&mut rig, call, Word::Trailers(trailers("X-Sum", "1")));
+    node.say(&mut rig, call, StreamEvent::Trailers(trailers("X-Sum", "1")));
     rig.wait(Duration::from_millis(3));
     rig.receive(
         local,

@@ -7,7 +7,7 @@ use pico_core::event::Event;
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::ConnId;
 use pico_core::note::Note;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -237,4 +237,4 @@ fn first_health_check_passes_a_silent_address_and_spares_requests_the_delay() {
     assert_eq!(last_dial(&rig), working);
 }
 
-const CANCEL: Word = Word::Reset(Reset { reason: Reason::Canceled, started: true });
+const CANCEL: StreamEvent = StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true });

@@ -177,7 +177,7 @@ fn extra_tunnel_opens_when_only_one_of_two_nodes_is_reachable() {
     other.say(
         &mut rig,
         call,
-        rpc::Word::Reset(rpc::Reset { reason: Reason::Closed, started: true }),
+        rpc::StreamEvent::Reset(rpc::Reset { reason: Reason::Closed, started: true }),
     );
     rig.pass([&mut node, &mut other], 61);
     assert!(other.peer_drains);

@@ -4,7 +4,7 @@
 use crate::agent::kit::{Node, Rig, SERVICE, answered, pooled, settings};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -219,7 +219,7 @@ fn canceled_call_does_not_count_as_freeing_a_service_worker() {
     let (busy, call) = post(&mut rig, &mut node);
     rig.receive(busy, b"HTTP/1.1 102 \r\n\r\n");
     let ([idle], [_]) = lasting(&mut rig, &mut node);
-    node.say(&mut rig, call, Word::Reset(Reset { reason: Reason::Canceled, started: true }));
+    node.say(&mut rig, call, StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true }));
     rig.wait(PATIENCE);
     assert!(rig.closed.contains(&busy) && rig.closed.contains(&idle));
 }

@@ -6,7 +6,7 @@ use crate::agent::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
 use pico_core::agent::{HostHeader, Message};
 use pico_core::host::{Host as _, Input};
 use pico_core::note::Note;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
 use std::time::Duration;
 
@@ -247,7 +247,7 @@ fn canceled_call_closes_its_pending_or_open_service_connection() {
             rig.connect(local);
         }
         let reset = Reset { reason: Reason::Canceled, started: true };
-        node.say(&mut rig, call, Word::Reset(reset));
+        node.say(&mut rig, call, StreamEvent::Reset(reset));
         assert!(rig.closed.contains(&local), "connected: {connected}");
         assert_eq!(rig.agent.calls(), 0);
     }
@@ -414,7 +414,7 @@ fn trailers_on_an_upgraded_request_half_close_the_connection() {
         rig.connect(local);
         let asked = rig.text(local);
         assert!(asked.contains("Connection: Upgrade\r\n"), "a POST can upgrade too: {asked}");
-        let trailers = || Word::Trailers(pico_core::head::Fields::new());
+        let trailers = || StreamEvent::Trailers(pico_core::head::Fields::new());
         if early {
             node.say(&mut rig, call, trailers());
         }
@@ -440,7 +440,7 @@ fn x_pico_headers_and_trailers_are_stripped_in_both_directions() {
     let mut trailers = pico_core::head::Fields::new();
     trailers.push(b"x-pico-b", b"1");
     trailers.push(b"x-sum", b"1");
-    node.say(&mut rig, call, Word::Trailers(trailers));
+    node.say(&mut rig, call, StreamEvent::Trailers(trailers));
     let local = rig.dialed(SERVICE);
     rig.connect(local);
     let asked = rig.text(local);

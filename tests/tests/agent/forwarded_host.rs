@@ -3,7 +3,7 @@
 use crate::agent::kit::{Rig, SERVICE, settings};
 use pico_core::agent::HostHeader;
 use pico_core::internal::agent::ForwardedHost;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 
 /// Forwards a request from a page at `origin`. Returns its headers as the service receives them, in
 /// lower case, and the `Location` that the client gets for a redirect to the service's own origin.
@@ -26,8 +26,12 @@ fn forward(host_header: HostHeader, forwarded: ForwardedHost, origin: &str) -> (
     let head = rig.text(local).to_lowercase();
     rig.receive(local, b"HTTP/1.1 302 Found\r\nLocation: http://localhost:3000/in\r\n\r\n");
     node.pump(&mut rig);
-    let location = node.said.iter().find_map(|(_, word)| {
-        if let Word::Response { head, .. } = word { head.fields.get("location") } else { None }
+    let location = node.said.iter().find_map(|(_, event)| {
+        if let StreamEvent::Response { head, .. } = event {
+            head.fields.get("location")
+        } else {
+            None
+        }
     });
     (head, String::from_utf8_lossy(location.expect("a redirect")).into())
 }

@@ -13,7 +13,7 @@ use pico_core::internal::agent::{HeaderRule, PrivateLink};
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::internal::login::AllowList;
 use pico_core::note::Note;
-use pico_core::rpc::{self, Word};
+use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Reason, Wall};
 use pico_sim::laws::passwords::{basic, rule};
 use pico_tests::inspector::Inspector;
@@ -117,10 +117,10 @@ impl Site {
         });
         self.node.pump(&mut self.rig);
         let (mut found, mut body) = (None, String::new());
-        for (_, word) in take(&mut self.node.said).into_iter().filter(|it| it.0 == stream) {
-            if let Word::Response { head, .. } = word {
+        for (_, event) in take(&mut self.node.said).into_iter().filter(|it| it.0 == stream) {
+            if let StreamEvent::Response { head, .. } = event {
                 found = Some(head);
-            } else if let Word::Data { bytes, .. } = word {
+            } else if let StreamEvent::Data { bytes, .. } = event {
                 body += &String::from_utf8_lossy(&bytes);
             }
         }

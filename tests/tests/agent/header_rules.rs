@@ -9,7 +9,7 @@ use pico_core::host::Input;
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::agent::HeaderRule;
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use std::time::Duration;
 
 const KEY: &str = "X-Api-Key: s3cret";
@@ -48,12 +48,15 @@ fn received(node: &mut Node) -> Vec<String> {
         let lines = fields.iter().map(|(name, value)| [name, b"=", value].concat());
         String::from_utf8(lines.collect::<Vec<_>>().join(&b' ')).unwrap().to_lowercase()
     };
-    let of_word = |(_, word)| match word {
-        Word::Response { head, .. } => Some(text(&head.fields)),
-        Word::Trailers(fields) => Some(text(&fields)),
-        Word::Request { .. } | Word::Data { .. } | Word::Reset(_) | Word::Credit(_) => None,
+    let of_event = |(_, event)| match event {
+        StreamEvent::Response { head, .. } => Some(text(&head.fields)),
+        StreamEvent::Trailers(fields) => Some(text(&fields)),
+        StreamEvent::Request { .. }
+        | StreamEvent::Data { .. }
+        | StreamEvent::Reset(_)
+        | StreamEvent::Credit(_) => None,
     };
-    node.said.drain(..).filter_map(of_word).collect()
+    node.said.drain(..).filter_map(of_event).collect()
 }
 
 #[test]
@@ -74,7 +77,11 @@ fn client_can_neither_remove_nor_imitate_a_request_header() {
     let call = node.call(&mut rig, "POST", &headers, false);
     let conn = accept(&mut rig);
     node.say(&mut rig, call, data(b"body", false));
-    node.say(&mut rig, call, Word::Trailers(fields(&[("X-Api-Key", "forged"), ("Sum", "1")])));
+    node.say(
+        &mut rig,
+        call,
+        StreamEvent::Trailers(fields(&[("X-Api-Key", "forged"), ("Sum", "1")])),
+    );
     let sent = rig.text(conn);
     assert!(!sent.contains("forged") && !sent.contains("Cookie"), "{sent}");
     for line in [KEY, "X-Api-Keys: kept", "Sum: 1"] {

@@ -5,7 +5,7 @@ use pico_core::Reason;
 use pico_core::agent::{ListenerId, Message};
 use pico_core::host::Input;
 use pico_core::id::StreamId;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
 
 const STEP: Duration = Duration::from_millis(100);
@@ -85,7 +85,11 @@ fn a_canceled_request_is_not_sent_later() {
     refuse_for(&mut rig, &mut node, 1);
     // The first call is dialing, and the second is waiting.
     for call in &calls[..2] {
-        node.say(&mut rig, *call, Word::Reset(Reset { reason: Reason::Canceled, started: true }));
+        node.say(
+            &mut rig,
+            *call,
+            StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true }),
+        );
     }
     rig.wait(STEP);
     let local = rig.dialed(SERVICE);

@@ -11,7 +11,7 @@ use pico_core::http1::Cause;
 use pico_core::http2::{StreamId, server};
 use pico_core::id::{self, ConnId};
 use pico_core::note::Note;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason, Seed};
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,9 +84,9 @@ fn call(rig: &mut Rig, node: &mut Node) -> id::StreamId {
     node.call(rig, "POST", &[("Content-Type", "application/grpc+proto")], true)
 }
 
-fn each_hears(node: &mut Node, calls: &[id::StreamId], word: &str) {
+fn each_hears(node: &mut Node, calls: &[id::StreamId], event: &str) {
     for call in calls {
-        assert_eq!(node.heard(*call), [word]);
+        assert_eq!(node.heard(*call), [event]);
     }
 }
 
@@ -146,7 +146,7 @@ fn refused_stream_below_the_stream_limit_is_retried_once() {
 fn canceled_call_does_not_affect_others_on_a_shared_connection() {
     let (mut rig, mut node) = up();
     let calls: Vec<_> = (0..4).map(|_| call(&mut rig, &mut node)).collect();
-    let cancel = || Word::Reset(Reset { reason: Reason::Canceled, started: true });
+    let cancel = || StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true });
     // The first call triggered the dial, and the second is waiting for the same connection.
     let dialed = rig.dialed(SERVICE);
     node.say(&mut rig, calls[0], cancel());
@@ -383,7 +383,11 @@ fn connection_awaiting_its_preface_survives_cancellation_of_the_call_that_dialed
     let [first, second] = [(); 2].map(|()| call(&mut rig, &mut node));
     let conn = rig.dialed(SERVICE);
     rig.connect(conn);
-    node.say(&mut rig, first, Word::Reset(Reset { reason: Reason::Canceled, started: true }));
+    node.say(
+        &mut rig,
+        first,
+        StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true }),
+    );
     assert!(!rig.closed.contains(&conn));
     let mut new = Service::greet(&mut rig, conn, 100);
     new.answer(&mut rig);

@@ -13,7 +13,7 @@ use pico_core::id::{AskId, ConnId, StreamId};
 use pico_core::internal::host::Recipient;
 use pico_core::note::Note;
 use pico_core::routing::EndpointId;
-use pico_core::rpc::{self, Word};
+use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Instant, Limits, Machine as _, Seed, http1, tunnel, ws};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -243,7 +243,7 @@ impl Rig {
 pub struct Node {
     pub conn: ConnId,
     pub tunnel: tunnel::Machine<u64>,
-    pub said: Vec<(StreamId, Word)>,
+    pub said: Vec<(StreamId, StreamEvent)>,
     pub drained: bool,
     pub peer_drains: bool,
     pub closed: bool,
@@ -328,13 +328,13 @@ impl Node {
         self.tunnel.tick(rig.now);
         while let Some(action) = self.tunnel.poll() {
             match action {
-                tunnel::Action::Rpc(rpc::Action::Said { stream, word, .. }) => {
-                    if let Word::Data { bytes, .. } = &word {
-                        let word = Word::Credit(bytes.len());
-                        let say = rpc::Input::Say { stream, word };
+                tunnel::Action::Rpc(rpc::Action::Said { stream, word: event, .. }) => {
+                    if let StreamEvent::Data { bytes, .. } = &event {
+                        let event = StreamEvent::Credit(bytes.len());
+                        let say = rpc::Input::Say { stream, word: event };
                         self.tunnel.handle(rig.now, tunnel::Input::Rpc(say));
                     }
-                    self.said.push((stream, word));
+                    self.said.push((stream, event));
                 }
                 tunnel::Action::Rpc(rpc::Action::Drained) => self.drained = true,
                 tunnel::Action::Rpc(rpc::Action::PeerDrains) => self.peer_drains = true,
@@ -408,8 +408,8 @@ impl Node {
         stream
     }
 
-    pub fn say(&mut self, rig: &mut Rig, stream: StreamId, word: Word) {
-        self.rpc(rig, rpc::Input::Say { stream, word });
+    pub fn say(&mut self, rig: &mut Rig, stream: StreamId, event: StreamEvent) {
+        self.rpc(rig, rpc::Input::Say { stream, word: event });
     }
 
     /// Returns a short text for each event that a stream received since the previous call, except
@@ -418,25 +418,25 @@ impl Node {
         let mine = std::mem::take(&mut self.said);
         let (mine, rest): (Vec<_>, Vec<_>) = mine.into_iter().partition(|(s, _)| *s == stream);
         self.said = rest;
-        let told = |word: Word| match word {
-            Word::Request { .. } => Some("request".to_string()),
-            Word::Response { head, end } => {
+        let told = |event: StreamEvent| match event {
+            StreamEvent::Request { .. } => Some("request".to_string()),
+            StreamEvent::Response { head, end } => {
                 Some(format!("{}{}", head.status.as_u16(), if end { "." } else { "" }))
             }
-            Word::Data { bytes, end } => {
+            StreamEvent::Data { bytes, end } => {
                 let text = String::from_utf8_lossy(&bytes).into_owned();
                 Some(format!("{text}{}", if end { "." } else { "" }))
             }
-            Word::Trailers(_) => Some("trailers".to_string()),
-            Word::Reset(reset) => Some(format!("{:?} {}", reset.reason, reset.started)),
-            Word::Credit(_) => None,
+            StreamEvent::Trailers(_) => Some("trailers".to_string()),
+            StreamEvent::Reset(reset) => Some(format!("{:?} {}", reset.reason, reset.started)),
+            StreamEvent::Credit(_) => None,
         };
-        mine.into_iter().filter_map(|(_, word)| told(word)).collect()
+        mine.into_iter().filter_map(|(_, event)| told(event)).collect()
     }
 }
 
-pub fn data(bytes: &[u8], end: bool) -> Word {
-    Word::Data { bytes: BytesMut::from(bytes), end }
+pub fn data(bytes: &[u8], end: bool) -> StreamEvent {
+    StreamEvent::Data { bytes: BytesMut::from(bytes), end }
 }
 
 /// A minimal successful response from a service.

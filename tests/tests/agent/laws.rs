@@ -9,7 +9,7 @@ use pico_core::Reason;
 use pico_core::agent::{PathPrefix, RouteOptions};
 use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
-use pico_core::rpc::{self, Reset, Word};
+use pico_core::rpc::{self, Reset, StreamEvent};
 use proptest::prelude::*;
 use std::time::Duration;
 
@@ -144,15 +144,15 @@ impl World {
         let Some((node, stream, ended)) = self.calls.get_mut(at) else { return };
         if !*ended {
             *ended = which.is_multiple_of(3);
-            let word = data(&[b'x'; 300], *ended);
-            self.nodes[*node].say(&mut self.rig, *stream, word);
+            let event = data(&[b'x'; 300], *ended);
+            self.nodes[*node].say(&mut self.rig, *stream, event);
         }
     }
 
     fn reset(&mut self, which: u16) {
         let Some((node, stream, _)) = pick(&self.calls, which) else { return };
-        let word = Word::Reset(Reset { reason: Reason::Canceled, started: true });
-        self.nodes[node].say(&mut self.rig, stream, word);
+        let event = StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true });
+        self.nodes[node].say(&mut self.rig, stream, event);
     }
 
     fn hear(&mut self, conn: ConnId, bytes: &[u8]) {

@@ -5,7 +5,7 @@ use pico_core::Reason;
 use pico_core::agent::Message;
 use pico_core::host::Input;
 use pico_core::id::StreamId;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_sim::laws::passwords::{ANN, answer, basic, rule};
 
 fn protected() -> (Rig, Node) {
@@ -54,7 +54,11 @@ fn wrong_canceled_and_unanswered_logins_reach_no_service() {
     let [wrong, same, unknown, canceled] = ["ann:x", "ann:x", "eve:password", "ann:password"]
         .map(|credentials| log_in(&mut rig, &mut node, credentials));
     assert_eq!(rig.checks.len(), 3);
-    node.say(&mut rig, canceled, Word::Reset(Reset { reason: Reason::Canceled, started: true }));
+    node.say(
+        &mut rig,
+        canceled,
+        StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true }),
+    );
     hash_all(&mut rig, &mut node);
     for call in [wrong, same, unknown] {
         assert_eq!(node.heard(call)[0], "401");

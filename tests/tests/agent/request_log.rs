@@ -3,7 +3,7 @@
 use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
 use pico_core::id::{ConnId, StreamId};
 use pico_core::note::Note;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
 use std::time::Duration;
 
@@ -27,7 +27,7 @@ fn logged_post() -> (Rig, Node, ConnId, StreamId) {
 #[test]
 fn an_abandoned_call_is_logged_as_canceled() {
     let (mut rig, mut node, _, call) = logged_post();
-    node.say(&mut rig, call, Word::Reset(Reset { reason: Reason::Closed, started: true }));
+    node.say(&mut rig, call, StreamEvent::Reset(Reset { reason: Reason::Closed, started: true }));
     let notes = rig.take_notes();
     let [Note::Request(request)] = &notes[..] else { panic!("{notes:?}") };
     assert_eq!((request.bytes_in, request.reason), (3, Some(Reason::Canceled)));

@@ -6,7 +6,7 @@
 use crate::agent::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
 use pico_core::host::{Fault, Input};
 use pico_core::note::Note;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
 use std::time::Duration;
 
@@ -103,7 +103,7 @@ fn only_an_unannounced_close_stops_posts_from_reusing_connections() {
         let call = node.call(&mut rig, "GET", &[], true);
         answered(&mut rig, &mut node, first, call);
         let call = node.call(&mut rig, "GET", &[], true);
-        let cancel = Word::Reset(Reset { reason: Reason::Canceled, started: true });
+        let cancel = StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true });
         match end {
             "canceled" => node.say(&mut rig, call, cancel),
             "announced" => rig.receive(first, b"HTTP/1.1 204 Fine\r\nConnection: close\r\n\r\n"),

@@ -13,7 +13,7 @@ use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
 use pico_core::note::Note;
-use pico_core::rpc::{self, Word};
+use pico_core::rpc::{self, StreamEvent};
 use proptest::prelude::*;
 use std::time::Duration;
 
@@ -168,7 +168,9 @@ fn translate(route: &RouteOptions, request: (&str, &[(&str, &str)]), header: &st
     node.pump(&mut rig);
     let is_logged = |note: &Note| matches!(note, Note::Request(it) if it.path == request.0);
     assert!(rig.notes.iter().any(is_logged), "the log has the client's path: {:?}", rig.notes);
-    let Some((_, Word::Response { head, .. })) = node.said.pop() else { panic!("no response") };
+    let Some((_, StreamEvent::Response { head, .. })) = node.said.pop() else {
+        panic!("no response")
+    };
     [sent, String::from_utf8(head.fields.iter().next().unwrap().1.to_vec()).unwrap()]
 }
 

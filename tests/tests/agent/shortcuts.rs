@@ -6,7 +6,7 @@ use pico_core::agent::{ListenerId, Message, Options};
 use pico_core::event::Event;
 use pico_core::host::Host as _;
 use pico_core::id::InstanceId;
-use pico_core::rpc::{Input, Reset, Word};
+use pico_core::rpc::{Input, Reset, StreamEvent};
 use pico_core::server::status::ShortcutKind;
 use pico_core::{Reason, host};
 use std::time::Duration;
@@ -103,7 +103,7 @@ fn shortcut_stays_open_with_at_least_100_calls_per_minute() {
             first.say(
                 &mut rig,
                 call,
-                Word::Reset(Reset { reason: Reason::Canceled, started: true }),
+                StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true }),
             );
         }
         rig.pass([&mut holder, &mut first], 60);

@@ -7,7 +7,7 @@ use pico_core::agent::Protocol;
 use pico_core::host::Wire;
 use pico_core::http2::PREFACE;
 use pico_core::id::{ConnId, StreamId};
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use std::collections::BTreeMap;
 
 /// An agent whose service returns connection-level credit only for data that it has read, and only
@@ -49,9 +49,12 @@ impl Stage {
     /// Sends up to `length` bytes of a body, as far as the agent grants credit.
     fn upload(&mut self, call: StreamId, byte: u8, mut length: usize) {
         while length > 0 {
-            let is_credit = |(of, word): &(_, _)| *of == call && matches!(word, Word::Credit(_));
+            let is_credit =
+                |(of, event): &(_, _)| *of == call && matches!(event, StreamEvent::Credit(_));
             let Some(at) = self.node.said.iter().position(is_credit) else { return };
-            let (_, Word::Credit(credit)) = self.node.said.remove(at) else { unreachable!() };
+            let (_, StreamEvent::Credit(credit)) = self.node.said.remove(at) else {
+                unreachable!()
+            };
             let count = credit.min(length);
             length -= count;
             self.node.say(&mut self.rig, call, data(&vec![byte; count], false));

@@ -15,7 +15,7 @@ use pico_core::id::{ConnId, StreamId};
 use pico_core::internal::agent::ProxyProtocol;
 use pico_core::internal::proxy_protocol::encode_v2;
 use pico_core::note::Note;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
 
 const FIELDS: [(&str, &str); 3] = [
@@ -93,7 +93,7 @@ fn tcp_reset_is_propagated_in_both_directions() {
     rig.lose(first);
     node.pump(&mut rig);
     assert_eq!(node.heard(one), ["error", "ConnectionLost true"]);
-    node.say(&mut rig, other, Word::Reset(Reset { reason: Reason::Closed, started: true }));
+    node.say(&mut rig, other, StreamEvent::Reset(Reset { reason: Reason::Closed, started: true }));
     rig.lose(node.conn);
     assert_eq!((&rig.closed[..], &rig.finished[..]), (&[second, third][..], &[][..]));
 }
@@ -299,7 +299,11 @@ fn complete_data_waits_for_a_slow_service_after_its_client_has_gone() {
         let (call, local) = connect(&mut rig, &mut node);
         rig.stuck.push(local);
         node.say(&mut rig, call, data(b"job", end));
-        node.say(&mut rig, call, Word::Reset(Reset { reason: Reason::Canceled, started: true }));
+        node.say(
+            &mut rig,
+            call,
+            StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true }),
+        );
         rig.pass([&mut node], 60);
         assert_eq!(rig.closed.contains(&local), !end);
     }

@@ -12,7 +12,7 @@ use core::time::Duration;
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Outbox};
-use pico_shell::bench::{Load as Machine, Plan, Report, Share, Tally, Word};
+use pico_shell::bench::{Control, Load as Machine, Plan, Report, Share, Tally};
 use pico_sim::choices::Choices;
 use pico_sim::fuzz::http1_text;
 use pico_sim::laws::{Event, Seen, Subject};
@@ -48,7 +48,7 @@ struct Conn {
 #[derive(Debug)]
 pub enum Step {
     /// The load generator receives a start or stop command.
-    Told(Word),
+    Told(Control),
     /// The oldest connection attempt succeeds (`true`) or is refused.
     Dialed(bool),
     /// The server sends response bytes.
@@ -106,8 +106,8 @@ impl Subject for Load {
         let kind = choices.below(24);
         let which = choices.below(4);
         match kind {
-            0..=2 => Step::Told(Word::Start),
-            3 if choices.chance(1, 4) => Step::Told(Word::Stop),
+            0..=2 => Step::Told(Control::Start),
+            3 if choices.chance(1, 4) => Step::Told(Control::Stop),
             4..=8 => Step::Dialed(!choices.chance(1, 8)),
             9..=12 => Step::Answer(which, http1_text::fragment(choices, true)),
             13..=17 => Step::Answer(which, choices.pick(&ANSWERS).to_vec()),
@@ -121,7 +121,7 @@ impl Subject for Load {
 
     fn perform(&mut self, _machine: &mut Machine, _now: Instant, step: &Step) -> Vec<Event<Self>> {
         let event = match step {
-            Step::Told(word) => Some(Event::Input(Input::Letter(*word))),
+            Step::Told(stream_event) => Some(Event::Input(Input::Letter(*stream_event))),
             Step::Dialed(reached) => self.dials.pop_front().map(|conn| {
                 Event::Input(if *reached {
                     self.conns.push(Conn { id: conn, open: true, partial_head: Vec::new() });
@@ -143,7 +143,7 @@ impl Subject for Load {
         event.into_iter().collect()
     }
 
-    fn observe(&mut self, action: Action<Word>, seen: &mut Seen) {
+    fn observe(&mut self, action: Action<Control>, seen: &mut Seen) {
         seen.exact(&action);
         match action {
             Action::Dial { conn, .. } => self.dials.push_back(conn),

@@ -5,7 +5,7 @@ mod exchange;
 
 use exchange::{Recording, Shape, difference, record};
 use pico_core::host::{Action, Fault, Input};
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::Letter;
 use pico_runtime_tokio::Tokio;
 use pico_shell::Platform;
@@ -143,6 +143,8 @@ fn matters<L>(step: &Step<L>, letter: fn(&L) -> bool) -> bool {
 /// Returns whether a message must occur with every driver. Flow-control credit is excluded, because
 /// it depends on how reads are split.
 fn said_by_a_call(letter: &Letter) -> bool {
-    let (Letter::Ask { word, .. } | Letter::Answer { word, .. }) = letter else { return true };
-    !matches!(word, Word::Credit(_))
+    let (Letter::Ask { word: event, .. } | Letter::Answer { word: event, .. }) = letter else {
+        return true;
+    };
+    !matches!(event, StreamEvent::Credit(_))
 }

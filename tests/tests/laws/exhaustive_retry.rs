@@ -5,7 +5,7 @@ use http::{Method, StatusCode};
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::Port;
 use pico_core::id::{ConnId, StreamId};
-use pico_core::rpc::{self, Identity, Reset, Role, Word};
+use pico_core::rpc::{self, Identity, Reset, Role, StreamEvent};
 use pico_core::tunnel::{Action, Input, Machine};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed};
 use pico_sim::choices::Choices;
@@ -163,15 +163,15 @@ impl World {
         self.ups.iter().position(|up| up.lives && up.calls.iter().any(|call| call.open))
     }
 
-    fn word(&mut self, at: usize, word: Word) {
+    fn stream_event(&mut self, at: usize, event: StreamEvent) {
         let up = &mut self.ups[at];
         let call =
             up.calls.iter_mut().rfind(|call| call.open).expect("the upstream has an open call");
-        if let Word::Reset(reset) = &word {
+        if let StreamEvent::Reset(reset) = &event {
             (call.open, call.unstarted) = (false, !reset.started);
         }
         let stream = call.stream;
-        up.tunnel.handle(self.now, Input::Rpc(rpc::Input::Say { stream, word }));
+        up.tunnel.handle(self.now, Input::Rpc(rpc::Input::Say { stream, word: event }));
         self.settle();
     }
 
@@ -180,27 +180,30 @@ impl World {
         let at = holder.unwrap_or(0);
         let head = |code, end| {
             let status = StatusCode::from_u16(code).expect("a status");
-            Word::Response { head: ResponseHead::new(status, b"", Fields::new()), end }
+            StreamEvent::Response { head: ResponseHead::new(status, b"", Fields::new()), end }
         };
-        let some = Word::Data { bytes: BytesMut::from(&b"some"[..]), end: false };
+        let some = StreamEvent::Data { bytes: BytesMut::from(&b"some"[..]), end: false };
         match step {
             Step::Rest => self.server.receive(self.now, self.client, rest.as_bytes()),
             Step::Answer => {
-                self.word(at, head(200, true));
+                self.stream_event(at, head(200, true));
                 self.ups[at].calls.iter_mut().for_each(|call| call.open = false);
             }
             Step::Take => {
                 let up = &self.ups[at];
                 let count = up.calls.last().map_or(0, |call| call.body.len());
-                self.word(at, Word::Credit(count));
+                self.stream_event(at, StreamEvent::Credit(count));
             }
-            Step::Interim => self.word(at, head(103, false)),
+            Step::Interim => self.stream_event(at, head(103, false)),
             Step::Begin => {
-                self.word(at, head(200, false));
-                self.word(at, some);
+                self.stream_event(at, head(200, false));
+                self.stream_event(at, some);
             }
             Step::Reset { started } => {
-                self.word(at, Word::Reset(Reset { reason: Reason::UpstreamLost, started }));
+                self.stream_event(
+                    at,
+                    StreamEvent::Reset(Reset { reason: Reason::UpstreamLost, started }),
+                );
             }
             Step::Die => self.kill(at),
             Step::OtherDies => self.kill(1 - at),
@@ -268,18 +271,20 @@ impl Upstream {
                 let (body, ended) = (Vec::new(), end);
                 self.calls.push(Seen { stream, open: true, unstarted: false, body, ended });
             }
-            rpc::Action::Said { stream, word, .. } => {
+            rpc::Action::Said { stream, word: event, .. } => {
                 let found = self.calls.iter_mut().find(|call| call.stream == stream);
                 let call = found.expect("the event belongs to an opened call");
-                match word {
-                    Word::Data { bytes, end } => {
+                match event {
+                    StreamEvent::Data { bytes, end } => {
                         assert!(!call.ended, "data after the end of the body");
                         call.body.extend_from_slice(&bytes);
                         call.ended = end;
                     }
-                    Word::Reset(_) => call.open = false,
-                    Word::Trailers(_) => call.ended = true,
-                    Word::Credit(_) | Word::Request { .. } | Word::Response { .. } => {}
+                    StreamEvent::Reset(_) => call.open = false,
+                    StreamEvent::Trailers(_) => call.ended = true,
+                    StreamEvent::Credit(_)
+                    | StreamEvent::Request { .. }
+                    | StreamEvent::Response { .. } => {}
                 }
             }
             rpc::Action::Ready(_)
@@ -381,7 +386,7 @@ fn finish(world: &mut World, asked: &Asked, rest: &str) {
         assert!(whole, "an upstream waits for a body that the client has sent");
         let begun = world.heard.windows(12).any(|twelve| twelve == b"HTTP/1.1 200");
         if begun {
-            world.word(at, Word::Data { bytes: BytesMut::new(), end: true });
+            world.stream_event(at, StreamEvent::Data { bytes: BytesMut::new(), end: true });
         } else {
             world.make(Step::Answer, "");
         }

@@ -3,7 +3,7 @@
 use crate::rpc::kit::{self, Pair, T0, actions, data, fields, get, millis, new, ok, reset, small};
 use pico_core::head::ResponseHead;
 use pico_core::id::StreamId;
-use pico_core::rpc::{Action, Input, Role, Word};
+use pico_core::rpc::{Action, Input, Role, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason};
 use std::time::Duration;
 
@@ -16,20 +16,23 @@ fn request_and_response_events_arrive_in_order() {
     let head = get(&[("Host", "a.example"), ("x-ODD", "1"), ("accept", "*/*")]);
     let stream = pair.open(A, 7, head.clone(), false);
     pair.say(A, stream, data(b"hello", false));
-    pair.say(A, stream, Word::Trailers(fields(&[("x-sum", "5")])));
+    pair.say(A, stream, StreamEvent::Trailers(fields(&[("x-sum", "5")])));
     pair.exchange();
     assert_eq!(
         pair.heard(D),
         [
-            Word::Request { head, end: false },
+            StreamEvent::Request { head, end: false },
             data(b"hello", false),
-            Word::Trailers(fields(&[("x-sum", "5")])),
+            StreamEvent::Trailers(fields(&[("x-sum", "5")])),
         ]
     );
-    pair.say(D, stream, Word::Response { head: ok(&[]), end: false });
+    pair.say(D, stream, StreamEvent::Response { head: ok(&[]), end: false });
     pair.say(D, stream, data(b"world", true));
     pair.exchange();
-    assert_eq!(pair.heard(A), [Word::Response { head: ok(&[]), end: false }, data(b"world", true)]);
+    assert_eq!(
+        pair.heard(A),
+        [StreamEvent::Response { head: ok(&[]), end: false }, data(b"world", true)]
+    );
     assert_eq!((pair.dialer.calls(), pair.acceptor.calls()), (0, 0));
 }
 
@@ -40,12 +43,12 @@ fn both_sides_may_call_at_once() {
     let two = pair.open(A, 2, get(&[]), true);
     assert_eq!((one.0, two.0), (1, 2));
     pair.exchange();
-    pair.say(A, one, Word::Response { head: ok(&[]), end: true });
-    pair.say(D, two, Word::Response { head: ok(&[]), end: true });
+    pair.say(A, one, StreamEvent::Response { head: ok(&[]), end: true });
+    pair.say(D, two, StreamEvent::Response { head: ok(&[]), end: true });
     pair.exchange();
-    let answer = Word::Response { head: ok(&[]), end: true };
-    assert_eq!(pair.heard(D), [Word::Request { head: get(&[]), end: true }, answer.clone()]);
-    assert_eq!(pair.heard(A), [Word::Request { head: get(&[]), end: true }, answer]);
+    let answer = StreamEvent::Response { head: ok(&[]), end: true };
+    assert_eq!(pair.heard(D), [StreamEvent::Request { head: get(&[]), end: true }, answer.clone()]);
+    assert_eq!(pair.heard(A), [StreamEvent::Request { head: get(&[]), end: true }, answer]);
 }
 
 #[test]
@@ -63,13 +66,15 @@ fn queued_data_is_bounded_however_large_the_peer_window() {
     actions(&mut pair.dialer);
     let stream = pair.open(D, 1, get(&[]), false);
     let held = 16 * 1024 * 1024;
-    let credit = [Action::Said { stream, tag: Some(1), word: Word::Credit(held) }];
+    let credit = [Action::Said { stream, tag: Some(1), word: StreamEvent::Credit(held) }];
     assert_eq!(actions(&mut pair.dialer), credit);
     pair.say(D, stream, data(&vec![0; held], false));
     assert_eq!(actions(&mut pair.dialer), [], "no credit is due while all data is queued");
     pair.dialer.handle(T0, Input::Room(usize::MAX));
     let more = actions(&mut pair.dialer).into_iter().map(|action| {
-        let Action::Said { word: Word::Credit(count), .. } = action else { panic!("{action:?}") };
+        let Action::Said { word: StreamEvent::Credit(count), .. } = action else {
+            panic!("{action:?}")
+        };
         count
     });
     assert_eq!(more.sum::<usize>(), held);
@@ -79,15 +84,15 @@ fn queued_data_is_bounded_however_large_the_peer_window() {
 fn send_credit_is_granted_up_front_and_returned_as_data_is_consumed() {
     let mut pair = Pair::new(&small());
     let stream = pair.open(D, 1, get(&[]), false);
-    let credit = |n| Action::Said { stream, tag: Some(1), word: Word::Credit(n) };
+    let credit = |n| Action::Said { stream, tag: Some(1), word: StreamEvent::Credit(n) };
     assert_eq!(actions(&mut pair.dialer), [credit(128)]);
     pair.say(D, stream, data(&[1; 128], false));
     pair.exchange();
     assert_eq!(actions(&mut pair.dialer), []);
-    pair.say(A, stream, Word::Credit(63));
+    pair.say(A, stream, StreamEvent::Credit(63));
     pair.exchange();
     assert_eq!(actions(&mut pair.dialer), [], "less than half of a window is not worth a frame");
-    pair.say(A, stream, Word::Credit(1));
+    pair.say(A, stream, StreamEvent::Credit(1));
     pair.exchange();
     assert_eq!(actions(&mut pair.dialer), [credit(64)]);
 }
@@ -101,9 +106,9 @@ fn large_window_returns_credit_after_256_kib() {
         pair.say(D, stream, data(&vec![1; BATCH / 8], false));
         pair.exchange();
     }
-    pair.say(A, stream, Word::Credit(BATCH - 1));
+    pair.say(A, stream, StreamEvent::Credit(BATCH - 1));
     assert!(!pair.acceptor.has_message());
-    pair.say(A, stream, Word::Credit(1));
+    pair.say(A, stream, StreamEvent::Credit(1));
     assert!(pair.acceptor.has_message());
 }
 
@@ -116,9 +121,9 @@ fn credit_that_arrives_while_data_is_queued_is_not_lost() {
     actions(&mut pair.dialer);
     pair.dialer.handle(T0, Input::Room(0));
     pair.say(D, stream, data(&[2; 64], false));
-    pair.say(A, stream, Word::Credit(64));
+    pair.say(A, stream, StreamEvent::Credit(64));
     pair.exchange();
-    let credit = Action::Said { stream, tag: Some(1), word: Word::Credit(64) };
+    let credit = Action::Said { stream, tag: Some(1), word: StreamEvent::Credit(64) };
     assert_eq!(actions(&mut pair.dialer), [credit]);
 }
 
@@ -163,7 +168,7 @@ fn an_upgraded_stream_carries_bytes_both_ways_until_each_ends() {
     pair.exchange();
     let status = http::StatusCode::SWITCHING_PROTOCOLS;
     let head = ResponseHead::new(status, b"Switching Protocols", fields(&[]));
-    pair.say(D, stream, Word::Response { head, end: false });
+    pair.say(D, stream, StreamEvent::Response { head, end: false });
     pair.say(D, stream, data(b"raw", true));
     pair.exchange();
     assert_eq!(pair.heard(A).last(), Some(&data(b"raw", true)));
@@ -197,7 +202,7 @@ fn headers_over_the_peer_limit_fail_only_their_call() {
     let stream = pair.open(D, 2, get(&[]), true);
     pair.exchange();
     pair.heard(A);
-    pair.say(A, stream, Word::Response { head: ok(&many), end: true });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&many), end: true });
     assert_eq!(pair.heard(A), [reset(Reason::BadResponse, true)]);
     pair.exchange();
     assert_eq!(pair.heard(D), [reset(Reason::BadResponse, true)]);
@@ -215,9 +220,9 @@ fn reset_discards_queued_data_of_its_own_call_only() {
     pair.exchange();
     pair.dialer.handle(T0, Input::Room(usize::MAX));
     pair.exchange();
-    let words = pair.heard(A);
-    assert!(words.contains(&reset(Reason::Canceled, false)));
-    assert!(words.ends_with(&[data(&[2; 64], false), data(&[2; 36], true)]), "{words:?}");
+    let events = pair.heard(A);
+    assert!(events.contains(&reset(Reason::Canceled, false)));
+    assert!(events.ends_with(&[data(&[2; 64], false), data(&[2; 36], true)]), "{events:?}");
 }
 
 #[test]
@@ -234,7 +239,9 @@ fn batched_frames_respect_the_message_size_limit() {
     for message in sent {
         kit::deliver(&mut pair.acceptor, T0, &message);
     }
-    let bytes = |word: &Word| if let Word::Data { bytes, .. } = word { bytes.len() } else { 0 };
+    let bytes = |event: &StreamEvent| {
+        if let StreamEvent::Data { bytes, .. } = event { bytes.len() } else { 0 }
+    };
     assert_eq!(pair.heard(A).iter().map(bytes).sum::<usize>(), 4 * 128);
 }
 
@@ -319,7 +326,7 @@ fn idle_tunnel_pings_four_times_a_minute_and_more_often_after_a_call() {
     assert_eq!([(); 3].map(|()| pings_in_a_minute(&mut pair)), [6, 4, 4]);
     let stream = pair.open(A, 1, get(&[]), true);
     pair.exchange();
-    pair.say(D, stream, Word::Response { head: ok(&[]), end: true });
+    pair.say(D, stream, StreamEvent::Response { head: ok(&[]), end: true });
     // The first ping of this minute was scheduled before the call, with the longer idle interval.
     assert_eq!(pings_in_a_minute(&mut pair), 5);
     let mut pair = Pair::new(&Limits { heartbeat: Duration::from_secs(5), ..Limits::default() });
@@ -344,16 +351,16 @@ fn call_accepts_at_most_1000_interim_responses() {
     let mut head = ok(&[]);
     head.status = http::StatusCode::EARLY_HINTS;
     for _ in 0..1000 {
-        pair.say(D, stream, Word::Response { head: head.clone(), end: false });
+        pair.say(D, stream, StreamEvent::Response { head: head.clone(), end: false });
     }
     pair.exchange();
     assert_eq!(pair.heard(A).len(), 1000);
     actions(&mut pair.dialer);
-    pair.say(D, stream, Word::Response { head, end: false });
+    pair.say(D, stream, StreamEvent::Response { head, end: false });
     pair.exchange();
     assert_eq!(pair.heard(A), [reset(Reason::BadResponse, true)]);
     assert_eq!(pair.heard(D), [reset(Reason::BadResponse, true)]);
-    pair.say(D, other, Word::Response { head: ok(&[]), end: true });
+    pair.say(D, other, StreamEvent::Response { head: ok(&[]), end: true });
     pair.exchange();
     assert_eq!(pair.heard(A).len(), 1, "other calls must continue");
 }
@@ -398,13 +405,13 @@ fn an_abandoned_call_ends_with_a_final_response_and_a_drain_waits_for_it() {
     pair.exchange();
     assert!(!actions(&mut pair.dialer).contains(&Action::Drained));
     let head = ResponseHead::new(http::StatusCode::CONTINUE, b"", fields(&[]));
-    pair.say(D, stream, Word::Response { head, end: false });
+    pair.say(D, stream, StreamEvent::Response { head, end: false });
     assert_eq!(actions(&mut pair.dialer), []);
-    pair.say(D, stream, Word::Response { head: ok(&[]), end: false });
-    let word = reset(Reason::Closed, true);
+    pair.say(D, stream, StreamEvent::Response { head: ok(&[]), end: false });
+    let event = reset(Reason::Closed, true);
     assert_eq!(
         actions(&mut pair.dialer),
-        [Action::Said { stream, tag: None, word }, Action::Drained]
+        [Action::Said { stream, tag: None, word: event }, Action::Drained]
     );
     pair.exchange();
     assert_eq!((pair.heard(A), pair.acceptor.calls()), (vec![], 0));

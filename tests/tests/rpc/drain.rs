@@ -9,7 +9,7 @@ use crate::rpc::kit::{Pair, T0, actions, deliver, get, messages, ok, small};
 use bytes::Bytes;
 use pico_core::Machine as _;
 use pico_core::id::StreamId;
-use pico_core::rpc::{Action, Input, Role, Word};
+use pico_core::rpc::{Action, Input, Role, StreamEvent};
 use std::collections::VecDeque;
 
 const ROLES: [Role; 2] = [Role::Dialer, Role::Acceptor];
@@ -57,7 +57,7 @@ fn drain_in(order: &[u32]) {
             }
             3 => {
                 for stream in std::mem::take(&mut served[side]) {
-                    pair.say(role, stream, Word::Response { head: ok(&[]), end: true });
+                    pair.say(role, stream, StreamEvent::Response { head: ok(&[]), end: true });
                 }
             }
             _ => {}
@@ -66,8 +66,8 @@ fn drain_in(order: &[u32]) {
             for action in actions(pair.at(ROLES[side])) {
                 match action {
                     Action::Opened { stream, .. } => served[side].push(stream),
-                    Action::Said { word: Word::Response { .. }, .. } => answers[side] += 1,
-                    Action::Said { word: Word::Credit(_), .. } | Action::PeerDrains => {}
+                    Action::Said { word: StreamEvent::Response { .. }, .. } => answers[side] += 1,
+                    Action::Said { word: StreamEvent::Credit(_), .. } | Action::PeerDrains => {}
                     Action::Drained => drained[side] += 1,
                     other => panic!("{other:?} in {order:?}"),
                 }

@@ -6,7 +6,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::id::StreamId;
-use pico_core::rpc::{Action, Identity, Input, Machine, Reset, Role, Word};
+use pico_core::rpc::{Action, Identity, Input, Machine, Reset, Role, StreamEvent};
 use pico_core::{Instant, Limits, Machine as _, Reason};
 use std::sync::Arc;
 
@@ -93,16 +93,16 @@ impl Pair {
         stream
     }
 
-    pub(crate) fn say(&mut self, from: Role, stream: StreamId, word: Word) {
+    pub(crate) fn say(&mut self, from: Role, stream: StreamId, event: StreamEvent) {
         let now = self.now;
-        self.at(from).handle(now, Input::Say { stream, word });
+        self.at(from).handle(now, Input::Say { stream, word: event });
     }
 
     /// Takes the stream events that one side has received, except flow-control credit.
-    pub(crate) fn heard(&mut self, at: Role) -> Vec<Word> {
-        let words = actions(self.at(at)).into_iter().filter_map(|action| match action {
-            Action::Opened { head, end, .. } => Some(Word::Request { head, end }),
-            Action::Said { word, .. } => Some(word),
+    pub(crate) fn heard(&mut self, at: Role) -> Vec<StreamEvent> {
+        let events = actions(self.at(at)).into_iter().filter_map(|action| match action {
+            Action::Opened { head, end, .. } => Some(StreamEvent::Request { head, end }),
+            Action::Said { word: event, .. } => Some(event),
             Action::Ready(_)
             | Action::RoundTrip(_)
             | Action::PeerDrains
@@ -114,7 +114,7 @@ impl Pair {
             | Action::Shortcut(..)
             | Action::Closed(_) => None,
         });
-        words.filter(|word| !matches!(word, Word::Credit(_))).collect()
+        events.filter(|event| !matches!(event, StreamEvent::Credit(_))).collect()
     }
 
     pub(crate) fn at(&mut self, role: Role) -> &mut Tunnel {
@@ -141,12 +141,12 @@ pub(crate) fn ok(list: &[(&str, &str)]) -> ResponseHead {
     ResponseHead::new(StatusCode::OK, b"OK", fields(list))
 }
 
-pub(crate) fn data(bytes: &[u8], end: bool) -> Word {
-    Word::Data { bytes: BytesMut::from(bytes), end }
+pub(crate) fn data(bytes: &[u8], end: bool) -> StreamEvent {
+    StreamEvent::Data { bytes: BytesMut::from(bytes), end }
 }
 
-pub(crate) fn reset(reason: Reason, started: bool) -> Word {
-    Word::Reset(Reset { reason, started })
+pub(crate) fn reset(reason: Reason, started: bool) -> StreamEvent {
+    StreamEvent::Reset(Reset { reason, started })
 }
 
 /// Returns limits that are small enough for a test to reach.

@@ -10,7 +10,7 @@ use crate::rpc::kit::{
 };
 use bytes::{Bytes, BytesMut};
 use pico_core::id::StreamId;
-use pico_core::rpc::{Action, Input, Role, Word};
+use pico_core::rpc::{Action, Input, Role, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -29,17 +29,17 @@ enum Item {
     Reset(Reason),
 }
 
-fn note(list: &mut Vec<Item>, word: &Word) {
-    match word {
-        Word::Request { head, end } => {
+fn note(list: &mut Vec<Item>, event: &StreamEvent) {
+    match event {
+        StreamEvent::Request { head, end } => {
             list.push(Item::Head(format!("{head:?}")));
             list.extend(end.then_some(Item::End));
         }
-        Word::Response { head, end } => {
+        StreamEvent::Response { head, end } => {
             list.push(Item::Head(format!("{head:?}")));
             list.extend(end.then_some(Item::End));
         }
-        Word::Data { bytes, end } => {
+        StreamEvent::Data { bytes, end } => {
             match list.last_mut() {
                 _ if bytes.is_empty() => {}
                 Some(Item::Body(body)) => body.extend_from_slice(bytes),
@@ -47,11 +47,11 @@ fn note(list: &mut Vec<Item>, word: &Word) {
             }
             list.extend(end.then_some(Item::End));
         }
-        Word::Trailers(fields) => {
+        StreamEvent::Trailers(fields) => {
             list.extend([Item::Trailers(format!("{fields:?}")), Item::End]);
         }
-        Word::Reset(reset) => list.push(Item::Reset(reset.reason)),
-        Word::Credit(_) => {}
+        StreamEvent::Reset(reset) => list.push(Item::Reset(reset.reason)),
+        StreamEvent::Credit(_) => {}
     }
 }
 
@@ -122,7 +122,7 @@ impl World {
                 let head = get(&[("Host", &a.to_string())]);
                 let end = b % 4 == 0;
                 let mut ends = <[End; 2]>::default();
-                note(&mut ends[at].said, &Word::Request { head: head.clone(), end });
+                note(&mut ends[at].said, &StreamEvent::Request { head: head.clone(), end });
                 (ends[at].headed, ends[1 - at].headed) = (true, false);
                 self.calls.insert(stream, ends);
                 self.ends[at].handle(T0, Input::Open { stream, tag: stream.0, head, end });
@@ -146,15 +146,15 @@ impl World {
         let Some((id, ends)) = calls.get_mut(which % count.max(1)) else { return };
         let end = &mut ends[at];
         let kind = size % 16;
-        let word = match (end.headed, kind) {
+        let event = match (end.headed, kind) {
             (_, 15) => reset(Reason::Canceled, true),
             (false, 0..4) => {
                 let mut head = ok(&[]);
                 head.status = http::StatusCode::EARLY_HINTS;
-                Word::Response { head, end: false }
+                StreamEvent::Response { head, end: false }
             }
-            (false, _) => Word::Response { head: ok(&[("X-n", "1")]), end: kind == 4 },
-            (true, 14) => Word::Trailers(fields(&[("a", "b")])),
+            (false, _) => StreamEvent::Response { head: ok(&[("X-n", "1")]), end: kind == 4 },
+            (true, 14) => StreamEvent::Trailers(fields(&[("a", "b")])),
             (true, _) => {
                 let count = size.min(end.credit);
                 let fin = kind == 13;
@@ -165,15 +165,15 @@ impl World {
                 data(&vec![fill; count], fin)
             }
         };
-        if let Word::Response { head, .. } = &word {
+        if let StreamEvent::Response { head, .. } = &event {
             end.headed = !head.status.is_informational();
         }
-        if let Word::Data { bytes, .. } = &word {
+        if let StreamEvent::Data { bytes, .. } = &event {
             end.credit -= bytes.len();
         }
-        note(&mut end.said, &word);
+        note(&mut end.said, &event);
         let stream = **id;
-        self.ends[at].handle(T0, Input::Say { stream, word });
+        self.ends[at].handle(T0, Input::Say { stream, word: event });
     }
 
     /// Consumes some of the received body bytes of one call, and returns the credit for them.
@@ -184,8 +184,8 @@ impl World {
         let count = ends[at].unread.min(size + 1);
         ends[at].unread -= count;
         ends[at].taken += count;
-        let (stream, word) = (**id, Word::Credit(count));
-        self.ends[at].handle(T0, Input::Say { stream, word });
+        let (stream, event) = (**id, StreamEvent::Credit(count));
+        self.ends[at].handle(T0, Input::Say { stream, word: event });
     }
 
     /// Delivers one message to the other end, in pieces of `cut` bytes.
@@ -201,25 +201,25 @@ impl World {
     fn listen(&mut self) {
         for at in [0, 1] {
             for action in actions(&mut self.ends[at]) {
-                let (stream, word) = match action {
+                let (stream, event) = match action {
                     Action::Opened { stream, head, end } => {
                         let tag = stream.0;
                         self.ends[at].handle(T0, Input::Tag { stream, tag });
-                        (stream, Word::Request { head, end })
+                        (stream, StreamEvent::Request { head, end })
                     }
-                    Action::Said { stream, tag, word } => {
+                    Action::Said { stream, tag, word: event } => {
                         assert!(tag.is_none_or(|tag| tag == stream.0));
-                        (stream, word)
+                        (stream, event)
                     }
                     Action::RoundTrip(_) => continue,
                     other => panic!("{other:?}"),
                 };
                 let end = &mut self.calls.get_mut(&stream).expect("a call that was opened")[at];
-                assert!(!end.was_cut(), "{word:?} after a reset");
-                note(&mut end.heard, &word);
-                match word {
-                    Word::Data { bytes, .. } => end.unread += bytes.len(),
-                    Word::Credit(count) => {
+                assert!(!end.was_cut(), "{event:?} after a reset");
+                note(&mut end.heard, &event);
+                match event {
+                    StreamEvent::Data { bytes, .. } => end.unread += bytes.len(),
+                    StreamEvent::Credit(count) => {
                         end.credit += count;
                         end.granted += count;
                     }
@@ -299,9 +299,10 @@ impl std::fmt::Debug for End {
 fn joined(list: Vec<Action<u64>>) -> Vec<Action<u64>> {
     let mut all: Vec<Action<u64>> = Vec::new();
     for action in list {
-        if let Some(Action::Said { stream: s, word: Word::Data { bytes: b, end: e }, .. }) =
-            all.last_mut()
-            && let Action::Said { stream, word: Word::Data { bytes, end }, .. } = &action
+        if let Some(Action::Said {
+            stream: s, word: StreamEvent::Data { bytes: b, end: e }, ..
+        }) = all.last_mut()
+            && let Action::Said { stream, word: StreamEvent::Data { bytes, end }, .. } = &action
             && s == stream
             && !*e
         {
@@ -413,7 +414,7 @@ proptest! {
         let mut pair = Pair::new(&Limits::default());
         pair.open(D, 1, head.clone(), true);
         pair.exchange();
-        prop_assert_eq!(pair.heard(A), [Word::Request { head, end: true }]);
+        prop_assert_eq!(pair.heard(A), [StreamEvent::Request { head, end: true }]);
     }
 
     #[test]
@@ -469,9 +470,9 @@ fn stalled_stream_does_not_block_other_streams() {
     for _ in 0..1000 {
         pair.say(D, moving, data(&[2; 64], false));
         pair.exchange();
-        pair.say(A, moving, Word::Credit(64));
+        pair.say(A, moving, StreamEvent::Credit(64));
         pair.exchange();
     }
-    assert!(!pair.heard(A).iter().any(|word| matches!(word, Word::Reset(_))));
+    assert!(!pair.heard(A).iter().any(|event| matches!(event, StreamEvent::Reset(_))));
     assert_eq!(pair.acceptor.calls(), 2);
 }

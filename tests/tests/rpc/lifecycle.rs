@@ -6,7 +6,7 @@
 )]
 
 use crate::rpc::kit::{Pair, actions, data, deliver, get, messages, millis, ok, reset, small};
-use pico_core::rpc::{Action, Input, Role, Word};
+use pico_core::rpc::{Action, Input, Role, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason};
 
 const D: Role = Role::Dialer;
@@ -40,7 +40,7 @@ fn drain_completes_exactly_when_the_last_call_ends() {
     pair.exchange();
     let drained = |pair: &mut Pair| actions(&mut pair.acceptor).contains(&Action::Drained);
     assert!(!drained(&mut pair), "a call is in flight");
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
     pair.exchange();
     assert!(!drained(&mut pair), "the response is incomplete");
     pair.say(A, stream, data(b"bye", true));
@@ -57,8 +57,8 @@ fn no_call_is_sent_to_a_draining_peer() {
     assert_eq!(actions(&mut pair.dialer), [Action::PeerDrains]);
     assert!(!pair.dialer.may_open());
     let stream = pair.open(D, 1, get(&[]), true);
-    let word = reset(Reason::Draining, false);
-    assert_eq!(actions(&mut pair.dialer), [Action::Said { stream, tag: Some(1), word }]);
+    let event = reset(Reason::Draining, false);
+    assert_eq!(actions(&mut pair.dialer), [Action::Said { stream, tag: Some(1), word: event }]);
     assert_eq!(messages(&mut pair.dialer).len(), 0, "the refused call must not be sent");
 }
 
@@ -94,7 +94,7 @@ fn grown(pair: &mut Pair, tag: u64) -> usize {
     for _ in 0..50 {
         pair.exchange();
         let credit = |action| {
-            let Action::Said { word: Word::Credit(count), .. } = action else { return 0 };
+            let Action::Said { word: StreamEvent::Credit(count), .. } = action else { return 0 };
             count
         };
         let granted: usize = actions(&mut pair.dialer).into_iter().map(credit).sum();
@@ -102,11 +102,11 @@ fn grown(pair: &mut Pair, tag: u64) -> usize {
         pair.say(D, stream, data(&vec![0; granted], false));
         pair.exchange();
         actions(&mut pair.acceptor);
-        pair.say(A, stream, Word::Credit(usize::MAX));
+        pair.say(A, stream, StreamEvent::Credit(usize::MAX));
     }
     pair.say(D, stream, data(&[], true));
     pair.exchange();
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: true });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: true });
     pair.exchange();
     actions(&mut pair.dialer);
     actions(&mut pair.acceptor);

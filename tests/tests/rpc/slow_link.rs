@@ -4,7 +4,7 @@ use bytes::BytesMut;
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::id::StreamId;
-use pico_core::rpc::{self, Identity, Role, Word};
+use pico_core::rpc::{self, Identity, Role, StreamEvent};
 use pico_core::tunnel::{Action, Input, Machine};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ impl Link {
         link.reverse();
         for call in 0..9 {
             let head = ResponseHead::new(StatusCode::OK, b"", Fields::new());
-            link.say(call, Word::Response { head, end: false });
+            link.say(call, StreamEvent::Response { head, end: false });
         }
         link.write(0);
         if uploads {
@@ -68,14 +68,14 @@ impl Link {
         swap(&mut self.sender, &mut self.receiver);
     }
 
-    fn say(&mut self, call: usize, word: Word) {
+    fn say(&mut self, call: usize, event: StreamEvent) {
         let stream = self.streams[call];
-        self.sender.handle(self.now, Input::Rpc(rpc::Input::Say { stream, word }));
+        self.sender.handle(self.now, Input::Rpc(rpc::Input::Say { stream, word: event }));
         while self.sender.poll().is_some() {}
     }
 
     fn send(&mut self, call: usize, count: usize) {
-        self.say(call, Word::Data { bytes: BytesMut::zeroed(count), end: false });
+        self.say(call, StreamEvent::Data { bytes: BytesMut::zeroed(count), end: false });
     }
 
     /// Delivers the sender's outbox after `millis`, and returns its size.
@@ -87,8 +87,8 @@ impl Link {
         while self.sender.poll().is_some() {}
         self.receiver.handle(self.now, Input::Received(BytesMut::from(&bytes[..])));
         while let Some(action) = self.receiver.poll() {
-            if let Action::Rpc(rpc::Action::Said { stream, word, .. }) = action
-                && let Word::Data { bytes, .. } = word
+            if let Action::Rpc(rpc::Action::Said { stream, word: event, .. }) = action
+                && let StreamEvent::Data { bytes, .. } = event
             {
                 *self.received.entry(stream).or_default() += bytes.len();
             }

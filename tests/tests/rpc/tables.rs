@@ -295,8 +295,9 @@ fn omitted_hello_settings_use_the_specified_defaults() {
         machine.handle(T0, Input::Open { stream, tag, head, end: false });
     }
     assert!(!machine.may_open());
-    let window = pico_core::rpc::Word::Credit(absent("window"));
-    let credit = |a: &Action<u64>| matches!(a, Action::Said { word, .. } if *word == window);
+    let window = pico_core::rpc::StreamEvent::Credit(absent("window"));
+    let credit =
+        |a: &Action<u64>| matches!(a, Action::Said { word: event, .. } if *event == window);
     assert_eq!(actions(&mut machine).iter().filter(|a| credit(a)).count(), absent("streams"));
     for (fields, size, fits) in [
         (absent("fields"), 0, true),

@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::rpc::{self, Identity, Role, Word};
+use pico_core::rpc::{self, Identity, Role, StreamEvent};
 use pico_core::tunnel::{Action, Input, Machine};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, ws};
 use std::sync::Arc;
@@ -101,8 +101,8 @@ fn large_header_backlogs_on_both_sides_do_not_deadlock() {
     // From here on, neither socket accepts writes.
     for stream in streams {
         let head = ResponseHead::new(StatusCode::OK, b"", fields.clone());
-        let word = Word::Response { head, end: true };
-        agent.handle(T0, Input::Rpc(rpc::Input::Say { stream, word }));
+        let event = StreamEvent::Response { head, end: true };
+        agent.handle(T0, Input::Rpc(rpc::Input::Say { stream, word: event }));
     }
     for _ in 0..50 {
         open(&mut node);
@@ -130,7 +130,7 @@ fn call_opened_as_the_tunnel_breaks_fails_as_unprocessed() {
     let mut seen = Vec::new();
     while let Some(action) = tunnel.poll() {
         let said = match &action {
-            Action::Rpc(rpc::Action::Said { tag, word: Word::Reset(reset), .. }) => {
+            Action::Rpc(rpc::Action::Said { tag, word: StreamEvent::Reset(reset), .. }) => {
                 format!("{tag:?} started {}", reset.started)
             }
             Action::Rpc(_) | Action::Finish | Action::Closed(_) => format!("{action:?}"),
@@ -158,12 +158,12 @@ fn answering(calls: u32) -> Machine<u32> {
     carry(&mut node, &mut agent);
     for stream in large {
         let head = ResponseHead::new(StatusCode::OK, b"", Fields::new());
-        let words = [
-            Word::Response { head, end: false },
-            Word::Data { bytes: BytesMut::zeroed(limits.window_bytes), end: true },
+        let events = [
+            StreamEvent::Response { head, end: false },
+            StreamEvent::Data { bytes: BytesMut::zeroed(limits.window_bytes), end: true },
         ];
-        for word in words {
-            agent.handle(T0, Input::Rpc(rpc::Input::Say { stream, word }));
+        for event in events {
+            agent.handle(T0, Input::Rpc(rpc::Input::Say { stream, word: event }));
         }
     }
     while agent.poll().is_some() {}

@@ -14,7 +14,7 @@ use pico_core::event::Restriction;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::id::{InstanceId, StreamId};
 use pico_core::internal::agent::AccessReport;
-use pico_core::rpc::{Action, Input, Reset, Role, Word};
+use pico_core::rpc::{Action, Input, Reset, Role, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason};
 use std::collections::VecDeque;
 use std::fmt::Write as _;
@@ -147,18 +147,18 @@ impl Run {
                     "response" => {
                         let status = StatusCode::from_bytes(word().as_bytes()).unwrap();
                         let head = ResponseHead::new(status, &bytes(word()), fields(rest));
-                        Word::Response { head, end: word() == "end" }
+                        StreamEvent::Response { head, end: word() == "end" }
                     }
                     "data" => {
                         let bytes = BytesMut::from(&bytes(word())[..]);
-                        Word::Data { bytes, end: word() == "end" }
+                        StreamEvent::Data { bytes, end: word() == "end" }
                     }
-                    "trailers" => Word::Trailers(fields(rest)),
+                    "trailers" => StreamEvent::Trailers(fields(rest)),
                     "reset" => {
                         let reason = reason(word());
-                        Word::Reset(Reset { reason, started: word() == "started" })
+                        StreamEvent::Reset(Reset { reason, started: word() == "started" })
                     }
-                    "credit" => Word::Credit(word().parse().unwrap()),
+                    "credit" => StreamEvent::Credit(word().parse().unwrap()),
                     other => panic!("{}: unknown stream event {other}", self.place),
                 };
                 Input::Say { stream, word }
@@ -187,18 +187,18 @@ impl Run {
     fn collect(&mut self) {
         let mut data: Option<(StreamId, BytesMut)> = None;
         while let Some(action) = self.machine.poll() {
-            if let Action::Said { stream, word: Word::Data { bytes, end }, .. } = &action
+            if let Action::Said { stream, word: StreamEvent::Data { bytes, end }, .. } = &action
                 && let Some((merging, begun)) = &mut data
                 && merging == stream
             {
                 begun.extend_from_slice(bytes);
                 self.actions.pop_back();
-                let word = Word::Data { bytes: begun.clone(), end: *end };
+                let word = StreamEvent::Data { bytes: begun.clone(), end: *end };
                 self.actions.push_back(show(&Action::Said { stream: *stream, tag: None, word }));
                 continue;
             }
             data = match &action {
-                Action::Said { stream, word: Word::Data { bytes, .. }, .. } => {
+                Action::Said { stream, word: StreamEvent::Data { bytes, .. }, .. } => {
                     Some((*stream, bytes.clone()))
                 }
                 _ => None,
@@ -244,22 +244,22 @@ fn show(action: &Action<u64>) -> String {
     }
 }
 
-fn show_word(word: &Word) -> String {
+fn show_word(word: &StreamEvent) -> String {
     match word {
-        Word::Request { .. } => unreachable!("a request is reported as Opened"),
-        Word::Response { head, end } => {
+        StreamEvent::Request { .. } => unreachable!("a request is reported as Opened"),
+        StreamEvent::Response { head, end } => {
             let (status, phrase) = (head.status.as_u16(), head.phrase().escape_ascii());
             format!("response {status} \"{phrase}\"{}{}", ending(*end), list(&head.fields))
         }
-        Word::Data { bytes, end } => {
+        StreamEvent::Data { bytes, end } => {
             format!("data \"{}\"{}", bytes.escape_ascii(), ending(*end))
         }
-        Word::Trailers(fields) => format!("trailers{}", list(fields)),
-        Word::Reset(Reset { reason, started }) => {
+        StreamEvent::Trailers(fields) => format!("trailers{}", list(fields)),
+        StreamEvent::Reset(Reset { reason, started }) => {
             let started = if *started { "started" } else { "not-started" };
             format!("reset {} {started}", reason.told().code)
         }
-        Word::Credit(count) => format!("credit {count}"),
+        StreamEvent::Credit(count) => format!("credit {count}"),
     }
 }
 

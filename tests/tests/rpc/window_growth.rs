@@ -3,7 +3,7 @@
 use crate::rpc::kit::{self, Pair, T0, actions, data, get, millis, new, ok, small};
 use bytes::Bytes;
 use pico_core::id::StreamId;
-use pico_core::rpc::{Action, Input, Role, Word};
+use pico_core::rpc::{Action, Input, Role, StreamEvent};
 use pico_core::{Limits, Machine as _};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -21,7 +21,7 @@ fn windows_grow_for_a_fast_consumer_within_the_tunnel_limit() {
     let mut most = 0;
     for _ in 0..200 {
         for action in actions(&mut pair.dialer) {
-            if let Action::Said { tag: Some(tag), word: Word::Credit(n), .. } = action {
+            if let Action::Said { tag: Some(tag), word: StreamEvent::Credit(n), .. } = action {
                 granted[usize::try_from(tag).unwrap()] += n;
             }
         }
@@ -35,7 +35,7 @@ fn windows_grow_for_a_fast_consumer_within_the_tunnel_limit() {
         pair.exchange();
         actions(&mut pair.acceptor);
         for stream in &streams {
-            pair.say(A, *stream, Word::Credit(usize::MAX));
+            pair.say(A, *stream, StreamEvent::Credit(usize::MAX));
         }
         pair.exchange();
     }
@@ -47,7 +47,7 @@ fn windows_grow_for_a_fast_consumer_within_the_tunnel_limit() {
 /// Returns the credit that the acceptor has received since the previous call.
 fn credit(pair: &mut Pair) -> usize {
     let granted = |action| {
-        let Action::Said { word: Word::Credit(count), .. } = action else { return 0 };
+        let Action::Said { word: StreamEvent::Credit(count), .. } = action else { return 0 };
         count
     };
     actions(&mut pair.acceptor).into_iter().map(granted).sum()
@@ -66,7 +66,7 @@ fn carry(pair: &mut Pair, stream: StreamId, round_trips: u64, each: u64) -> usiz
             kit::deliver(&mut pair.dialer, pair.now, &message);
         }
         actions(&mut pair.dialer);
-        pair.say(D, stream, Word::Credit(came));
+        pair.say(D, stream, StreamEvent::Credit(came));
         for message in kit::messages(&mut pair.dialer) {
             kit::deliver(&mut pair.acceptor, pair.now, &message);
         }
@@ -79,7 +79,7 @@ fn window_grows_when_latency_exceeds_the_last_measured_rtt() {
     let mut pair = Pair::new(&Limits::default());
     let stream = pair.open(D, 1, get(&[]), false);
     pair.exchange();
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
     let first = carry(&mut pair, stream, 1, 100);
     let last = carry(&mut pair, stream, 8, 100);
     assert!(last >= 16 * first, "{last} bytes in a round trip, and at first {first}");
@@ -109,7 +109,7 @@ fn windows_start_larger_on_lightly_used_high_latency_links_and_grow_fourfold() {
         actions(&mut pair.acceptor);
         let stream = pair.open(D, others, get(&[]), true);
         pair.exchange();
-        pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+        pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
         [(); 4].map(|()| carry(&mut pair, stream, 1, round_trip) / 1024)
     };
     assert_eq!(kibibytes(1, 0), [64, 256, 1024, 4096]);
@@ -128,7 +128,7 @@ fn starved(has_body: bool, growth: usize, late: usize, round_trips: usize) -> Ve
     pair.exchange();
     // The service takes two seconds to start its response.
     pair.now = pair.now + Duration::from_secs(2);
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
     let (mut left, mut carried) = (0, 14_480);
     let mut on_its_way = VecDeque::from(vec![Vec::<Bytes>::new(); late]);
     let is_starved = |_: &usize| {
@@ -144,7 +144,7 @@ fn starved(has_body: bool, growth: usize, late: usize, round_trips: usize) -> Ve
             kit::deliver(&mut pair.dialer, pair.now, &message);
         }
         actions(&mut pair.dialer);
-        pair.say(D, stream, Word::Credit(count));
+        pair.say(D, stream, StreamEvent::Credit(count));
         on_its_way.push_back(kit::messages(&mut pair.dialer));
         starved
     };
@@ -165,7 +165,7 @@ fn window_growth_is_bounded_for_a_slow_consumer() {
     let mut pair = apart(100);
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
     let (mut unread, mut on_its_way) = (0, VecDeque::from([0; 10]));
     for step in 0..1_000 {
         // The sender pauses periodically, which lets the consumer catch up.
@@ -180,7 +180,7 @@ fn window_growth_is_bounded_for_a_slow_consumer() {
         // The consumer reads at 50 Mbit/s, so the bandwidth-delay product is 625 kB.
         assert!(unread >= 62_500 || !(100..350).contains(&step), "{unread}");
         pair.now = pair.now + Duration::from_millis(10);
-        pair.say(D, stream, Word::Credit(62_500));
+        pair.say(D, stream, StreamEvent::Credit(62_500));
         unread = unread.saturating_sub(62_500);
         pair.exchange();
     }
@@ -191,12 +191,12 @@ fn window_does_not_grow_when_a_stalled_consumer_catches_up() {
     let mut pair = apart(100);
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
     let window = credit(&mut pair);
     pair.say(A, stream, data(&vec![0; window], false));
     pair.exchange();
     pair.now = pair.now + Duration::from_secs(1);
-    pair.say(D, stream, Word::Credit(window));
+    pair.say(D, stream, StreamEvent::Credit(window));
     pair.exchange();
     assert_eq!(credit(&mut pair), window);
 }
@@ -206,13 +206,13 @@ fn window_grows_when_the_consumer_reads_in_small_pieces() {
     let mut pair = apart(8);
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
     let mut left = credit(&mut pair);
     // The consumer completes a full window with the first piece of the second batch.
     for (count, piece) in [(48 * 1024, 48 * 1024), (64 * 1024, 16 * 1024)] {
         pair.say(A, stream, data(&vec![0; count], false));
         pair.exchange();
-        (0..count / piece).for_each(|_| pair.say(D, stream, Word::Credit(piece)));
+        (0..count / piece).for_each(|_| pair.say(D, stream, StreamEvent::Credit(piece)));
         pair.exchange();
         left = left - count + credit(&mut pair);
     }
@@ -224,7 +224,7 @@ fn window_keeps_growing_after_a_packet_loss_delay() {
     let mut pair = apart(100);
     let stream = pair.open(D, 1, get(&[]), true);
     pair.exchange();
-    pair.say(A, stream, Word::Response { head: ok(&[]), end: false });
+    pair.say(A, stream, StreamEvent::Response { head: ok(&[]), end: false });
     let came = [100, 600, 100].map(|late| carry(&mut pair, stream, 1, late) / 1024);
     assert_eq!(came, [256, 1024, 4096]);
 }

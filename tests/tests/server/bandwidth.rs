@@ -3,12 +3,12 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::cluster_queries::settings;
-use crate::server::kit::words::{GET, body, fields};
+use crate::server::kit::stream_events::{GET, body, fields};
 use crate::server::kit::{Agent, At, Cluster, Rig, Uploader, data};
 use crate::server::management_kit::{managed, node, ok};
 use crate::server::tcp::{accept, direct};
 use pico_core::host::Port;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::sync::Arc;
@@ -98,7 +98,7 @@ fn uploads_and_their_responses_are_slowed_down_without_a_timeout() {
         assert_eq!(first + body(&c.heard(agent, stream)).len(), 4_500);
         c.respond(agent, stream, &[], false);
         c.say(agent, stream, data(&[b'#'; 2_500], false));
-        c.say(agent, stream, Word::Trailers(fields(&[("sum", "1")])));
+        c.say(agent, stream, StreamEvent::Trailers(fields(&[("sum", "1")])));
         c.pass(SECOND);
         client.pump(&mut c);
         assert_near(client.body.len(), 2_000);
@@ -132,7 +132,7 @@ fn delayed_data_precedes_a_reset_of_the_service_but_not_a_refusal() {
         let client = direct(&mut rig);
         let stream = accept(&mut rig, &mut agent);
         agent.say(&mut rig, stream, data(&[b'#'; 3_000], false));
-        agent.say(&mut rig, stream, Word::Reset(Reset { reason, started: true }));
+        agent.say(&mut rig, stream, StreamEvent::Reset(Reset { reason, started: true }));
         rig.pass(SECOND * 9);
         assert_eq!(received(&mut rig, client), expected);
         assert!(rig.closed.contains(&client) && !rig.finished.contains(&client));

@@ -9,7 +9,7 @@ use pico_core::host::{Input, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::StreamId;
 use pico_core::note::Note;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason};
 use std::time::Duration;
 
@@ -68,9 +68,12 @@ fn disconnect_after_a_full_body_resets_the_call_as_closed_on_http1_and_canceled_
         rig.receive(client, &said);
         let (stream, _) = agent.called(&mut rig);
         assert!(agent.heard(&mut rig, stream).contains(&data(b"hi", true)));
-        agent.say(&mut rig, stream, Word::Credit(2));
+        agent.say(&mut rig, stream, StreamEvent::Credit(2));
         rig.lose(client);
-        assert_eq!(agent.heard(&mut rig, stream), [Word::Reset(Reset { reason, started: true })]);
+        assert_eq!(
+            agent.heard(&mut rig, stream),
+            [StreamEvent::Reset(Reset { reason, started: true })]
+        );
     }
 }
 
@@ -82,8 +85,8 @@ fn request_and_response_pass_between_client_and_agent_on_any_workers() {
         let client = rig.ask(client, POST);
         let (stream, head) = agent.called(&mut rig);
         assert_eq!((head.method.as_str(), head.target()), ("POST", &b"/p"[..]));
-        let words = agent.heard(&mut rig, stream);
-        assert!(words.contains(&data(b"hi", true)), "{words:?}");
+        let events = agent.heard(&mut rig, stream);
+        assert!(events.contains(&data(b"hi", true)), "{events:?}");
         agent.respond(&mut rig, stream, &[("Content-Length", "2")], false);
         agent.say(&mut rig, stream, data(b"yo", true));
         let text = rig.text(client);
@@ -117,10 +120,10 @@ fn unstarted_request_is_retried_once_on_another_agent() {
         let (second, stream) = called(&mut rig, &mut agents);
         assert_ne!(first, second, "the retry uses the other agent");
         if request == POST {
-            let words = agents[second].heard(&mut rig, stream);
+            let events = agents[second].heard(&mut rig, stream);
             assert!(
-                words.contains(&data(b"hi", true)),
-                "the retry resends the whole body: {words:?}"
+                events.contains(&data(b"hi", true)),
+                "the retry resends the whole body: {events:?}"
             );
         }
         agents[second].reset(&mut rig, stream, false);
@@ -159,7 +162,8 @@ fn unreachable_service_is_tried_once_per_tunnel() {
     let mut rig = Rig::new(1);
     let mut agents = [Agent::online(&mut rig, 0, "a"), Agent::online(&mut rig, 0, "a")];
     let client = rig.ask(0, GET);
-    let unreachable = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    let unreachable =
+        StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
     for _ in 0..2 {
         let (at, stream) = called(&mut rig, &mut agents);
         agents[at].say(&mut rig, stream, unreachable.clone());
@@ -199,7 +203,7 @@ fn agent_drain_gives_503_for_unstarted_calls_and_502_for_started_calls() {
         let client = rig.ask(0, POST);
         let (stream, _) = agent.called(&mut rig);
         let reset = Reset { reason: Reason::Draining, started };
-        agent.say(&mut rig, stream, Word::Reset(reset));
+        agent.say(&mut rig, stream, StreamEvent::Reset(reset));
         let text = rig.text(client);
         let head = format!("HTTP/1.1 {status} ");
         assert!(text.starts_with(&head) && text.contains(code), "{text}");
@@ -246,13 +250,15 @@ fn retry_respects_the_flow_control_window_of_the_new_agent() {
     let (first, stream) = called(&mut rig, &mut agents);
     rig.receive(client, &body.as_bytes()[..some]);
     agents[first].pump(&mut rig);
-    agents[first].say(&mut rig, stream, Word::Credit(some));
+    agents[first].say(&mut rig, stream, StreamEvent::Credit(some));
     agents[first].reset(&mut rig, stream, true);
     let (second, stream) = called(&mut rig, &mut agents);
     rig.receive(client, body.as_bytes());
-    let words = agents[second].heard(&mut rig, stream);
-    let count = |word: &Word| if let Word::Data { bytes, .. } = word { bytes.len() } else { 0 };
-    assert_eq!(words.iter().map(count).sum::<usize>(), window);
+    let events = agents[second].heard(&mut rig, stream);
+    let count = |event: &StreamEvent| {
+        if let StreamEvent::Data { bytes, .. } = event { bytes.len() } else { 0 }
+    };
+    assert_eq!(events.iter().map(count).sum::<usize>(), window);
     assert_eq!(agents[second].closed, None, "the tunnel stays open");
 }
 
@@ -270,8 +276,8 @@ fn client_disconnect_resets_and_releases_its_call() {
             rig.eof(client);
             rig.pass(Limits::default().half_close_timeout);
         }
-        let words = agent.heard(&mut rig, stream);
-        assert!(matches!(words.last(), Some(Word::Reset(_))), "{words:?}");
+        let events = agent.heard(&mut rig, stream);
+        assert!(matches!(events.last(), Some(StreamEvent::Reset(_))), "{events:?}");
         assert_eq!(rig.calls(), 0);
         assert_eq!(agent.tunnel.calls(), 0);
     }
@@ -293,8 +299,8 @@ fn client_write_timeout_resets_and_releases_its_call() {
         passed += heartbeat;
     }
     assert!(rig.closed.contains(&client));
-    let words = agent.heard(&mut rig, stream);
-    assert!(matches!(words.last(), Some(Word::Reset(_))), "{words:?}");
+    let events = agent.heard(&mut rig, stream);
+    assert!(matches!(events.last(), Some(StreamEvent::Reset(_))), "{events:?}");
     assert_eq!(rig.calls(), 0);
 }
 
@@ -398,7 +404,11 @@ fn upgraded_stream_that_is_reset_right_after_its_end_sends_no_fin_under_load() {
 
     rig.deaf.insert(0);
     agent.say(&mut rig, stream, data(b"last", true));
-    agent.say(&mut rig, stream, Word::Reset(Reset { reason: Reason::Internal, started: true }));
+    agent.say(
+        &mut rig,
+        stream,
+        StreamEvent::Reset(Reset { reason: Reason::Internal, started: true }),
+    );
     let [end, reset] = std::mem::take(&mut rig.unheard).try_into().unwrap();
     rig.workers[0].handle(rig.now, Input::Letter(end));
     for (_, conn) in others {
@@ -418,9 +428,10 @@ fn agent_gets_response_credit_only_as_the_client_reads() {
     rig.stall(client);
     let length = (4 * window).to_string();
     agent.respond(&mut rig, stream, &[("Content-Length", &length)], false);
-    let credit = |words: Vec<Word>| -> usize {
-        let count = |word: Word| if let Word::Credit(count) = word { count } else { 0 };
-        words.into_iter().map(count).sum()
+    let credit = |events: Vec<StreamEvent>| -> usize {
+        let count =
+            |event: StreamEvent| if let StreamEvent::Credit(count) = event { count } else { 0 };
+        events.into_iter().map(count).sum()
     };
     assert_eq!(credit(agent.heard(&mut rig, stream)), window);
     agent.say(&mut rig, stream, data(&vec![b'x'; window], false));

@@ -1,28 +1,29 @@
 //! Services that end calls early must not attract traffic, and are ejected only for clear faults.
 
-use crate::server::kit::words::{GET, fields};
+use crate::server::kit::stream_events::{GET, fields};
 use crate::server::kit::{Cluster, data};
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::ResponseHead;
 use pico_core::host::{ConnectionInfo, Port};
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
 
 const CONNECT: &str = "CONNECT a:22 HTTP/1.0\r\n\r\n";
-const RESET: Word = Word::Reset(Reset { reason: Reason::ConnectionLost, started: true });
+const RESET: StreamEvent =
+    StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true });
 
-fn response(status: StatusCode, list: &[(&str, &str)], end: bool) -> Word {
-    Word::Response { head: ResponseHead::new(status, b"", fields(list)), end }
+fn response(status: StatusCode, list: &[(&str, &str)], end: bool) -> StreamEvent {
+    StreamEvent::Response { head: ResponseHead::new(status, b"", fields(list)), end }
 }
 
-fn accepted(then: Word) -> Vec<Word> {
+fn accepted(then: StreamEvent) -> Vec<StreamEvent> {
     vec![response(StatusCode::SWITCHING_PROTOCOLS, &[("upgrade", "pico-tcp")], false), then]
 }
 
 /// Sends 40 requests to the first node, and returns how many reached the first of two agents. The
 /// agents are connected to `nodes`, and answer with `replies`.
-fn share(request: &str, nodes: [usize; 2], replies: [&[Word]; 2]) -> usize {
+fn share(request: &str, nodes: [usize; 2], replies: [&[StreamEvent]; 2]) -> usize {
     let (path, key) = if request == CONNECT { ("a/tcp", "~tcp~a") } else { ("a", "a") };
     let mut c = Cluster::new(&[1, 1]);
     for node in nodes {
@@ -36,10 +37,10 @@ fn share(request: &str, nodes: [usize; 2], replies: [&[Word]; 2]) -> usize {
         let (_, client) = c.ask(0, 0, request);
         let agent = usize::from(c.idle(0));
         let (stream, _) = c.called(agent);
-        for word in replies[agent] {
-            c.say(agent, stream, word.clone());
+        for event in replies[agent] {
+            c.say(agent, stream, event.clone());
         }
-        if matches!(replies[agent].last(), Some(Word::Data { end: true, .. })) {
+        if matches!(replies[agent].last(), Some(StreamEvent::Data { end: true, .. })) {
             c.nodes[0].eof(client);
         }
         first += usize::from(agent == 0);
@@ -73,8 +74,8 @@ fn postgres_replica_that_declines_tls_is_ejected() {
         c.settle();
         let agent = usize::from(c.idle(0));
         let (stream, _) = c.called(agent);
-        for word in accepted(data([b"N", b"S"][agent], false)) {
-            c.say(agent, stream, word);
+        for event in accepted(data([b"N", b"S"][agent], false)) {
+            c.say(agent, stream, event);
         }
         declined += usize::from(agent == 0);
     }

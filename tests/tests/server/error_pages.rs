@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::http2::{frame, request};
-use crate::server::kit::words::fields;
+use crate::server::kit::stream_events::fields;
 use crate::server::kit::{Agent, At, Cluster, Rig, data};
 use http::StatusCode;
 use pico_core::Reason;
@@ -12,7 +12,7 @@ use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::server::{ErrorPage, ToNode};
 use pico_core::node::Message;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
 
 const NAVIGATE: &str = "Sec-Fetch-Mode: navigate\r\n";
@@ -93,7 +93,7 @@ fn error_reported_by_the_agent_gets_an_html_error_page() {
         for _ in 0..8 {
             agent.pump(&mut rig);
             while let Some((stream, _)) = agent.called.pop_front() {
-                agent.say(&mut rig, stream, Word::Reset(Reset { reason, started: false }));
+                agent.say(&mut rig, stream, StreamEvent::Reset(Reset { reason, started: false }));
             }
             rig.pass(Duration::from_millis(200));
         }
@@ -119,7 +119,7 @@ fn error_page_replaces_an_agent_denial_but_not_a_service_response() {
         let list: Vec<_> = code.map(|code| ("x-pico-error", code)).into_iter().collect();
         let list = fields(&[&list[..], &[challenge, ("content-length", "2")]].concat());
         let head = ResponseHead::new(StatusCode::from_u16(status).unwrap(), b"", list);
-        cluster.say(agent, stream, Word::Response { head, end: false });
+        cluster.say(agent, stream, StreamEvent::Response { head, end: false });
         cluster.say(agent, stream, data(b"{}", true));
         let text = cluster.text(client);
         assert!(text.starts_with(&format!("HTTP/1.1 {status} ")), "{text}");

@@ -2,7 +2,7 @@
 
 use crate::server::kit::{Agent, At, Rig, data};
 use pico_core::host::Port;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::sync::Arc;
@@ -62,7 +62,9 @@ fn eviction_takes_idle_then_longest_stalled_clients_and_spares_those_awaiting_a_
         "only the idle connection is closed gracefully"
     );
     let told = agent.heard(&mut rig, download);
-    assert!(matches!(told.last(), Some(Word::Reset(reset)) if reset.reason == Reason::Canceled));
+    assert!(
+        matches!(told.last(), Some(StreamEvent::Reset(reset)) if reset.reason == Reason::Canceled)
+    );
     let late = rig.ask(0, GET);
     assert!(rig.text(late).starts_with("HTTP/1.1 503 ") && !rig.closed.contains(&waits));
 }

@@ -2,13 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::words::{GET, POST, body, credit, status};
+use crate::server::kit::stream_events::{GET, POST, body, credit, status};
 use crate::server::kit::{Agent, Cluster, Rig, data, instance_id};
 use pico_core::Limits;
 use pico_core::auth::{EndpointPattern, Grant};
 use pico_core::host::Port;
 use pico_core::id::StreamId;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
 use std::sync::Arc;
 
@@ -59,8 +59,11 @@ fn extra_links_open_when_links_are_full_and_close_when_idle() {
     assert_eq!(links_up(&c), 3, "links with calls stay open");
     for (client, agent, stream) in held {
         c.nodes[0].lose(client.1);
-        let words = c.heard(agent, stream);
-        assert!(matches!(words.last(), Some(Word::Reset(_))), "events follow their call's link");
+        let events = c.heard(agent, stream);
+        assert!(
+            matches!(events.last(), Some(StreamEvent::Reset(_))),
+            "events follow their call's link"
+        );
     }
     c.pass(Limits::default().heartbeat * 2);
     assert_eq!(links_up(&c), 1);
@@ -84,7 +87,11 @@ fn queued_calls_get_enough_links_whichever_node_has_the_lower_stream_limit() {
         assert_eq!(c.dials, 5);
         for (agent, client) in agents.into_iter().zip(clients) {
             let (stream, _) = c.called(agent);
-            assert!(c.heard(agent, stream).iter().any(|word| matches!(word, Word::Trailers(_))));
+            assert!(
+                c.heard(agent, stream)
+                    .iter()
+                    .any(|event| matches!(event, StreamEvent::Trailers(_)))
+            );
             c.respond(agent, stream, &[], true);
             assert_eq!(status(&mut c, client), 200);
         }
@@ -172,7 +179,7 @@ fn stalled_upload(c: &mut Cluster, agent: usize, endpoint: &str) -> usize {
     for _ in 0..40 {
         c.receive(client, &[b'x'; 16 * 1024]);
         let count = body(&c.heard(agent, stream)).len();
-        c.say(agent, stream, Word::Credit(count));
+        c.say(agent, stream, StreamEvent::Credit(count));
     }
     while c.nodes[0].has_room(client.1) {
         c.receive(client, &[b'x'; 16 * 1024]);

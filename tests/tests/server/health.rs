@@ -1,25 +1,25 @@
 //! Routing around paused and unhealthy agents and failing services.
 
-use crate::server::kit::words::GET;
+use crate::server::kit::stream_events::GET;
 use crate::server::kit::{Agent, Cluster, Rig};
 use http::StatusCode;
 use pico_core::Reason;
 use pico_core::head::{Fields, ResponseHead};
-use pico_core::rpc::{self, Reset, Word};
+use pico_core::rpc::{self, Reset, StreamEvent};
 use std::time::Duration;
 
-fn response(status: u16, fields: &[(&str, &str)]) -> Word {
+fn response(status: u16, fields: &[(&str, &str)]) -> StreamEvent {
     let mut list = Fields::new();
     for (name, value) in fields {
         list.push(name.as_bytes(), value.as_bytes());
     }
     let head = ResponseHead::new(StatusCode::from_u16(status).expect("a status"), b"", list);
-    Word::Response { head, end: true }
+    StreamEvent::Response { head, end: true }
 }
 
 /// Sends `count` requests to the first node, one at a time, and returns how many calls each agent
 /// received. `react` returns the reaction of an agent.
-fn calls(c: &mut Cluster, count: usize, react: impl Fn(usize) -> Word) -> Vec<usize> {
+fn calls(c: &mut Cluster, count: usize, react: impl Fn(usize) -> StreamEvent) -> Vec<usize> {
     let mut counts = vec![0; c.agents.len()];
     for _ in 0..count {
         c.ask(0, 0, GET);
@@ -48,7 +48,7 @@ fn set_health(c: &mut Cluster, agent: usize, healthy: bool) {
 
 #[test]
 fn each_kind_of_server_error_ejects_an_upstream_and_client_errors_do_not() {
-    let reset = |reason, started| Word::Reset(Reset { reason, started });
+    let reset = |reason, started| StreamEvent::Reset(Reset { reason, started });
     let cases = [
         (response(500, &[]), 5..=5),
         (response(200, &[("grpc-status", "14")]), 5..=5),
@@ -58,17 +58,17 @@ fn each_kind_of_server_error_ejects_an_upstream_and_client_errors_do_not() {
         (response(404, &[]), 10..=40),
         (response(200, &[("grpc-status", "5")]), 10..=40),
     ];
-    for (word, expected) in cases {
-        let react = |agent| if agent == 0 { word.clone() } else { response(200, &[]) };
+    for (event, expected) in cases {
+        let react = |agent| if agent == 0 { event.clone() } else { response(200, &[]) };
         let counts = calls(&mut two_agents(), 40, react);
-        assert!(expected.contains(&counts[0]), "{word:?}: {counts:?}");
+        assert!(expected.contains(&counts[0]), "{event:?}: {counts:?}");
     }
 }
 
 #[test]
 fn latest_refusal_is_avoided_for_one_second_if_all_services_were_unreachable() {
     let mut c = two_agents();
-    let refusal = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    let refusal = StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
     assert_eq!(calls(&mut c, 1, |_| refusal.clone()), [1, 1]);
     c.pass(Duration::from_secs(1));
     c.ask(0, 0, GET);
@@ -119,7 +119,7 @@ fn silent_service_gets_no_request_until_it_responds_to_a_ping() {
             c.say(
                 0,
                 stream,
-                Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false }),
+                StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false }),
             );
         }
         for responds in [false, true] {
@@ -130,7 +130,7 @@ fn silent_service_gets_no_request_until_it_responds_to_a_ping() {
                 c.say(0, *stream, response(501, &[]));
             } else {
                 c.pass(Duration::from_secs(10));
-                assert!(matches!(c.heard(0, *stream).last(), Some(Word::Reset(_))));
+                assert!(matches!(c.heard(0, *stream).last(), Some(StreamEvent::Reset(_))));
             }
         }
         let [(_, head)] = &first_gets(&mut c)[..] else { panic!("expected one probe") };

@@ -2,13 +2,13 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::words::{GET, POST, body, called, fields, status};
+use crate::server::kit::stream_events::{GET, POST, body, called, fields, status};
 use crate::server::kit::{Cluster, data, instance_id};
 use pico_core::Limits;
 use pico_core::host::{Fault, Port};
 use pico_core::note::{Note, Why};
 use pico_core::routing::PeerHealth;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
 use std::time::Duration;
 
@@ -171,11 +171,11 @@ fn calls_fail_over_after_a_dial_is_unanswered_for_one_second() {
     c.pass(Duration::from_millis(1));
     for _ in 0..2 {
         let (stream, head) = c.called(agent);
-        let words = c.heard(agent, stream);
+        let events = c.heard(agent, stream);
         if head.target() == b"/q" {
-            assert!(words.contains(&Word::Trailers(fields(&[("X", "y")]))), "{words:?}");
+            assert!(events.contains(&StreamEvent::Trailers(fields(&[("X", "y")]))), "{events:?}");
         } else {
-            assert_eq!(body(&words), b"hi");
+            assert_eq!(body(&events), b"hi");
         }
         c.respond(agent, stream, &[], true);
     }
@@ -431,11 +431,11 @@ fn link_is_closed_when_its_peer_is_removed_from_the_cluster() {
     let agent = c.agent(1, 0, "a");
     let client = c.ask(0, 0, POST);
     let (stream, _) = c.called(agent);
-    c.say(agent, stream, Word::Credit(2));
+    c.say(agent, stream, StreamEvent::Credit(2));
     c.know(0, |peers| drop(peers.remove(&instance_id(1))));
     assert_eq!(status(&mut c, client), 502);
-    let words = c.heard(agent, stream);
-    assert!(matches!(words.last(), Some(Word::Reset(_))), "{words:?}");
+    let events = c.heard(agent, stream);
+    assert!(matches!(events.last(), Some(StreamEvent::Reset(_))), "{events:?}");
     assert!(c.links[0].iter().all(|(node, at)| c.nodes[*node].closed.contains(at)));
     assert!(c.nodes[0].lost.is_empty(), "a deliberate close is not reported as a loss");
     let late = c.ask(0, 0, GET);

@@ -3,12 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::words::{GET, POST, body, called, credit, fields, status, xs};
+use crate::server::kit::stream_events::{GET, POST, body, called, credit, fields, status, xs};
 use crate::server::kit::{Agent, Cluster, Rig, data, instance_id};
 use http::StatusCode;
 use pico_core::head::ResponseHead;
 use pico_core::routing::PeerHealth;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 
@@ -24,8 +24,8 @@ fn request_reaches_an_agent_on_another_node_from_any_worker() {
         assert_eq!(head.fields.all("via").count(), 1, "{head:?}");
         assert_eq!(head.fields.all("x-forwarded-for").count(), 1, "{head:?}");
         assert!(head.fields.get("x-pico-endpoint").is_none(), "{head:?}");
-        let words = c.heard(agent, stream);
-        assert!(words.contains(&data(b"hi", true)), "{words:?}");
+        let events = c.heard(agent, stream);
+        assert!(events.contains(&data(b"hi", true)), "{events:?}");
         c.respond(agent, stream, &[("Content-Length", "2"), ("X-Pico-Secret", "1")], false);
         c.say(agent, stream, data(b"yo", true));
         let text = c.text(client);
@@ -46,13 +46,13 @@ fn chunked_bodies_interim_responses_and_trailers_cross_a_link() {
     let (stream, _) = c.called(agent);
     assert_eq!(body(&c.heard(agent, stream)), b"he", "the body is streamed");
     c.receive(client, b"3\r\nllo\r\n0\r\nX-Sum: 1\r\n\r\n");
-    let words = c.heard(agent, stream);
-    assert_eq!(body(&words), b"llo");
-    let trailers = Word::Trailers(fields(&[("X-Sum", "1")]));
-    assert!(words.contains(&trailers), "{words:?}");
+    let events = c.heard(agent, stream);
+    assert_eq!(body(&events), b"llo");
+    let trailers = StreamEvent::Trailers(fields(&[("X-Sum", "1")]));
+    assert!(events.contains(&trailers), "{events:?}");
     let early = StatusCode::from_u16(103).unwrap();
     let head = ResponseHead::new(early, b"Early Hints", fields(&[("Link", "</a>")]));
-    c.say(agent, stream, Word::Response { head, end: false });
+    c.say(agent, stream, StreamEvent::Response { head, end: false });
     let text = c.text(client);
     assert!(text.starts_with("HTTP/1.1 103 Early Hints\r\nLink: </a>\r\n"), "{text}");
     c.respond(agent, stream, &[], false);
@@ -74,7 +74,7 @@ fn upgraded_stream_over_a_link_is_bidirectional_and_supports_half_close() {
     assert_eq!(head.fields.get("upgrade"), Some(&b"echo"[..]));
     let status = StatusCode::SWITCHING_PROTOCOLS;
     let head = ResponseHead::new(status, b"Switching Protocols", fields(&[("Upgrade", "echo")]));
-    c.say(agent, stream, Word::Response { head, end: false });
+    c.say(agent, stream, StreamEvent::Response { head, end: false });
     assert!(c.text(client).starts_with("HTTP/1.1 101 "));
     c.receive(client, b"ping");
     assert_eq!(body(&c.heard(agent, stream)), b"ping");
@@ -100,9 +100,9 @@ fn client_disconnect_cancels_the_call_on_the_remote_node() {
             c.say(agent, stream, data(b"some", false));
         }
         c.nodes[0].lose(client.1);
-        let words = c.heard(agent, stream);
-        let canceled = Word::Reset(Reset { reason: Reason::Canceled, started: true });
-        assert_eq!(words.last(), Some(&canceled), "{words:?}");
+        let events = c.heard(agent, stream);
+        let canceled = StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true });
+        assert_eq!(events.last(), Some(&canceled), "{events:?}");
         c.rest();
     }
 }
@@ -115,13 +115,13 @@ fn early_rejection_of_an_upload_ends_the_call_on_both_nodes() {
     let client = c.ask(0, 0, head);
     let (stream, _) = c.called(agent);
     let head = ResponseHead::new(StatusCode::FORBIDDEN, b"", fields(&[("Content-Length", "2")]));
-    c.say(agent, stream, Word::Response { head, end: false });
+    c.say(agent, stream, StreamEvent::Response { head, end: false });
     c.say(agent, stream, data(b"no", true));
     let text = c.text(client);
     assert!(text.starts_with("HTTP/1.1 403 ") && text.ends_with("\r\n\r\nno"), "{text}");
-    let words = c.heard(agent, stream);
-    let enough = Word::Reset(Reset { reason: Reason::Closed, started: true });
-    assert_eq!(words.last(), Some(&enough), "{words:?}");
+    let events = c.heard(agent, stream);
+    let enough = StreamEvent::Reset(Reset { reason: Reason::Closed, started: true });
+    assert_eq!(events.last(), Some(&enough), "{events:?}");
     c.rest();
 }
 
@@ -140,7 +140,7 @@ fn response_is_delivered_in_full_when_the_agent_then_declines_the_request_body()
     // The link accepts only the first flow-control window, so the rest waits at the agent's node.
     c.say(agent, stream, data(&vec![b'x'; window], true));
     let enough = Reset { reason: Reason::Closed, started: true };
-    c.say(agent, stream, Word::Reset(enough));
+    c.say(agent, stream, StreamEvent::Reset(enough));
     let mut got = 0;
     for _ in 0..64 {
         c.nodes[0].take(client.1, 16 * 1024);
@@ -284,10 +284,10 @@ fn slow_service_applies_backpressure_across_a_link() {
     assert!(sent < 8 * window, "bounded: {sent}");
     let mut got = 0;
     for _ in 0..length / 1024 {
-        let words = c.heard(agent, stream);
-        let more = body(&words).len();
+        let events = c.heard(agent, stream);
+        let more = body(&events).len();
         got += more;
-        c.say(agent, stream, Word::Credit(more));
+        c.say(agent, stream, StreamEvent::Credit(more));
         while sent < length && c.nodes[0].has_room(client.1) {
             c.receive(client, &vec![b'x'; 16 * 1024]);
             sent += 16 * 1024;
@@ -312,16 +312,16 @@ fn call_with_a_bad_endpoint_is_reset_and_the_link_stays_open() {
     ];
     for (list, reason) in bad {
         let stream = node.call(&mut rig, list);
-        let words = node.heard(&mut rig, stream);
-        let reset = Word::Reset(Reset { reason, started: false });
-        assert!(words.contains(&reset), "{words:?}");
+        let events = node.heard(&mut rig, stream);
+        let reset = StreamEvent::Reset(Reset { reason, started: false });
+        assert!(events.contains(&reset), "{events:?}");
     }
     let stream = node.call(&mut rig, &[("x-pico-endpoint", "a"), ("x-pico-other", "1")]);
     let (called, head) = agent.called(&mut rig);
     assert_eq!(head.fields.len(), 0, "{head:?}");
     agent.respond(&mut rig, called, &[("x-pico-kept", "1")], true);
-    let words = node.heard(&mut rig, stream);
-    assert!(words.iter().any(|word| matches!(word, Word::Response { end: true, .. })));
+    let events = node.heard(&mut rig, stream);
+    assert!(events.iter().any(|event| matches!(event, StreamEvent::Response { end: true, .. })));
     assert_eq!(rig.calls(), 0);
 }
 
@@ -344,7 +344,8 @@ fn request_refused_on_every_node_is_not_retried_again() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let agents = [c.agent(1, 0, "a"), c.agent(2, 0, "a")];
     let client = c.ask(0, 0, GET);
-    let unreachable = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    let unreachable =
+        StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
     for _ in 0..2 {
         let called = *agents
             .iter()
@@ -363,7 +364,8 @@ fn retries_send_identical_headers_on_every_route() {
     let mut c = Cluster::new(&[1, 1, 1]);
     let remote = [c.agent(1, 0, "a"), c.agent(2, 0, "a")];
     c.ask(0, 0, GET);
-    let unreachable = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    let unreachable =
+        StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
     let [first, second] = if c.idle(remote[0]) { [remote[1], remote[0]] } else { remote };
     let (stream, head) = c.called(first);
     c.say(first, stream, unreachable.clone());
@@ -384,7 +386,8 @@ fn post_fails_over_to_the_second_agent_on_the_same_remote_node() {
         *agents.iter().find(|agent| !c.idle(**agent)).expect("one of the agents received a call");
     let other = *agents.iter().find(|agent| **agent != first).expect("a second agent");
     let (stream, _) = c.called(first);
-    let unreachable = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+    let unreachable =
+        StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
     c.say(first, stream, unreachable);
     let (stream, _) = c.called(other);
     c.respond(other, stream, &[], true);

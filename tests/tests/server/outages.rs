@@ -1,6 +1,6 @@
 //! A node holds the sessions of a silent tunnel, and otherwise treats the tunnel as closed.
 
-use crate::server::kit::words::{GET, POST, body};
+use crate::server::kit::stream_events::{GET, POST, body};
 use crate::server::kit::{Agent, At, Rig, data};
 use pico_core::host::{Address, Host as _};
 use pico_core::id::{StreamId, WorkerId};

@@ -1,6 +1,6 @@
 //! Which agents of an endpoint get requests if only some have a password (`spec/precedence.md`).
 
-use crate::server::kit::words::GET;
+use crate::server::kit::stream_events::GET;
 use crate::server::kit::{Agent, Cluster, Rig};
 use crate::server::mesh::Mesh;
 use pico_core::host::Port;

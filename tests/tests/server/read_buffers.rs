@@ -1,7 +1,7 @@
 //! A few bytes that arrive on a tunnel and have to be queued must not keep the whole read buffer
 //! allocated.
 
-use crate::server::kit::words::{GET, fields};
+use crate::server::kit::stream_events::{GET, fields};
 use crate::server::kit::{Agent, Rig, data, instance_id};
 use bytes::BytesMut;
 use http::Method;

@@ -3,7 +3,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::words::fields;
+use crate::server::kit::stream_events::fields;
 use crate::server::kit::{Agent, Rig};
 use http::Method;
 use pico_core::auth::{EndpointPattern, Grant};

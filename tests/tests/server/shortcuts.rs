@@ -4,7 +4,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use crate::server::kit::words::{GET, POST, called, status};
+use crate::server::kit::stream_events::{GET, POST, called, status};
 use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Input, Port};
@@ -392,7 +392,7 @@ fn request_that_an_agent_refuses_on_a_shortcut_keeps_its_retries() {
     let client = c.ask(0, 0, POST);
     for agents in [shortcuts, tunnels] {
         let ((agent, stream), reason) = (called(&mut c, agents), Reason::Paused);
-        c.say(agent, stream, rpc::Word::Reset(rpc::Reset { reason, started: false }));
+        c.say(agent, stream, rpc::StreamEvent::Reset(rpc::Reset { reason, started: false }));
     }
     let (agent, stream) = called(&mut c, tunnels);
     c.respond(agent, stream, &[], true);
@@ -406,7 +406,7 @@ fn service_failure_on_a_shortcut_is_not_retried_over_the_link() {
         let shortcut = shortcut(&mut c, 0);
         let client = c.ask(0, 0, GET);
         let (stream, _) = c.called(shortcut);
-        c.say(shortcut, stream, rpc::Word::Reset(rpc::Reset { reason, started }));
+        c.say(shortcut, stream, rpc::StreamEvent::Reset(rpc::Reset { reason, started }));
         assert!(c.idle(tunnel), "{reason:?}");
         assert_eq!(status(&mut c, client), 502);
     }

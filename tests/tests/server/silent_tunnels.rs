@@ -1,7 +1,7 @@
 //! When an endpoint gets a new tunnel, its older tunnels may be dead. They receive no calls until
 //! they have answered a ping.
 
-use crate::server::kit::words::{POST, status};
+use crate::server::kit::stream_events::{POST, status};
 use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::host::{Host as _, Port};
 use pico_core::id::InstanceId;

@@ -1,12 +1,12 @@
 //! Requests with a body, when some routes lead to nodes that no longer serve the endpoint.
 
-use crate::server::kit::words::{GET, POST, status};
+use crate::server::kit::stream_events::{GET, POST, status};
 use crate::server::kit::{Agent, Cluster, Rig};
 use pico_core::Reason;
 use pico_core::host::Input;
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::Message;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
 
 #[test]
@@ -47,7 +47,11 @@ fn call_does_not_return_to_a_refusing_agent_after_waiting_for_routes() {
     let client = rig.ask(0, GET);
     let (stream, _) = agent.called(&mut rig);
     rig.deaf.insert(1);
-    agent.say(&mut rig, stream, Word::Reset(Reset { reason: Reason::Paused, started: false }));
+    agent.say(
+        &mut rig,
+        stream,
+        StreamEvent::Reset(Reset { reason: Reason::Paused, started: false }),
+    );
     let Some(Message::Node(ToNode::FindUpstream(mut call))) = rig.unheard.pop() else {
         panic!("expected a route lookup at the control plane")
     };

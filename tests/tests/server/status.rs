@@ -6,7 +6,7 @@ use crate::server::kit::{Agent, Rig, data};
 use pico_core::host::Port;
 use pico_core::id::InstanceId;
 use pico_core::note::Note;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
 use pico_core::{Limits, Machine as _, Reason};
 use pico_sim::scrape;
@@ -281,7 +281,7 @@ fn metrics_count_retries_and_flow_control_stalls() {
     // Send exactly the agent's initial flow-control window, and then the rest.
     rig.receive(client, &"x".repeat(65_536).into_bytes());
     agents[second].pump(&mut rig);
-    agents[second].say(&mut rig, stream, Word::Credit(65_536));
+    agents[second].say(&mut rig, stream, StreamEvent::Credit(65_536));
     rig.receive(client, b"end");
     agents[second].pump(&mut rig);
     agents[second].respond(&mut rig, stream, &[("Content-Length", "0")], true);

@@ -6,7 +6,7 @@ mod flows;
 mod resumption;
 mod udp;
 
-use crate::server::kit::words::{GET, body, credit, fields};
+use crate::server::kit::stream_events::{GET, body, credit, fields};
 use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
 use http::{Method, StatusCode};
 use pico_core::Reason;
@@ -20,7 +20,7 @@ use pico_core::node::Message;
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::Hosts;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
 use pico_sim::table;
 use std::sync::Arc;
@@ -36,9 +36,9 @@ fn with_header(request: &str, header: &str) -> String {
     request.replace("\r\n\r\n", &format!("\r\n{header}\r\n\r\n"))
 }
 
-fn switched() -> Word {
+fn switched() -> StreamEvent {
     let fields = fields(&[("upgrade", "pico-tcp")]);
-    Word::Response {
+    StreamEvent::Response {
         head: ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"", fields),
         end: false,
     }
@@ -68,8 +68,8 @@ fn was_reset(rig: &Rig, client: At) -> bool {
     rig.closed.contains(&client) && !rig.finished.contains(&client)
 }
 
-fn is_end(word: &Word) -> bool {
-    matches!(word, Word::Data { end: true, .. })
+fn is_end(event: &StreamEvent) -> bool {
+    matches!(event, StreamEvent::Data { end: true, .. })
 }
 
 /// Returns the status and the error code of a refusal, after which the node must have sent FIN.
@@ -91,8 +91,8 @@ fn early_data_waits_for_the_service_and_half_close_is_forwarded() {
     agent.say(&mut rig, stream, switched());
     assert!(rig.text(client) == ESTABLISHED && rig.workers[0].is_raw(client.1));
     rig.eof(client);
-    let words = agent.heard(&mut rig, stream);
-    assert!(body(&words) == b"early" && words.iter().any(is_end));
+    let events = agent.heard(&mut rig, stream);
+    assert!(body(&events) == b"early" && events.iter().any(is_end));
     agent.say(&mut rig, stream, data(b"late", true));
     assert_eq!(rig.text(client), "late");
     assert!(rig.finished.contains(&client) && rig.closed.contains(&client) && rig.calls() == 0);
@@ -293,7 +293,7 @@ fn a_websocket_is_accepted_only_once_the_service_is_connected() {
     let client = rig.ask(0, WEBSOCKET);
     let (stream, _) = agent.called(&mut rig);
     let reset = Reset { reason: Reason::ServiceUnreachable, started: false };
-    agent.say(&mut rig, stream, Word::Reset(reset));
+    agent.say(&mut rig, stream, StreamEvent::Reset(reset));
     assert_eq!(refusal(&mut rig, client), "502 service_unreachable");
     let client = rig.ask(0, &with_header(WEBSOCKET, "Origin: https://example.com"));
     assert_eq!(refusal(&mut rig, client), "403 forbidden");
@@ -315,7 +315,7 @@ fn tcp_reset_is_propagated_in_both_directions() {
     let clients = [(); 3].map(|()| direct(&mut rig));
     let streams = clients.map(|_| accept(&mut rig, &mut agent));
     rig.lose(clients[0]);
-    assert!(matches!(agent.heard(&mut rig, streams[0]).last(), Some(Word::Reset(_))));
+    assert!(matches!(agent.heard(&mut rig, streams[0]).last(), Some(StreamEvent::Reset(_))));
     rig.stall(clients[1]);
     agent.say(&mut rig, streams[1], data(b"error", false));
     agent.reset(&mut rig, streams[1], true);
@@ -348,7 +348,7 @@ fn backpressure_reaches_both_ends_and_only_a_configured_timeout_ends_a_connectio
         if timeout.is_none() {
             rig.take(client, 65_536);
             assert!(credit(&agent.heard(&mut rig, stream)) > 0);
-            agent.say(&mut rig, stream, Word::Credit(65_536));
+            agent.say(&mut rig, stream, StreamEvent::Credit(65_536));
             assert!(rig.has_room(client));
         }
     }
@@ -362,7 +362,7 @@ fn a_connection_fails_over_to_another_node_until_it_is_established() {
         c.online(node, 0, "a/tcp")
     });
     let client = c.ask(0, 0, &format!("{CONNECT}early"));
-    let (first, _) = crate::server::kit::words::called(&mut c, agents);
+    let (first, _) = crate::server::kit::stream_events::called(&mut c, agents);
     let (node, lost) = (c.agents[first].0, c.agents[first].1.at);
     c.nodes[node].lose(lost);
     c.settle();
@@ -384,7 +384,7 @@ fn http_and_tcp_requests_reach_only_agents_of_their_protocol() {
     assert!(rig.text(client).contains("invalid_endpoint"));
     let mut old_node = Agent::link(&mut rig, 0, instance_id(1));
     let stream = old_node.call(&mut rig, &[("x-pico-endpoint", "~tcp~a")]);
-    let refused = Word::Reset(Reset { reason: Reason::NotImplemented, started: false });
+    let refused = StreamEvent::Reset(Reset { reason: Reason::NotImplemented, started: false });
     assert!(old_node.heard(&mut rig, stream).contains(&refused));
 
     let mut http = Agent::online(&mut rig, 0, "a");
@@ -512,7 +512,8 @@ fn a_draining_node_resets_connections_after_the_grace_period_and_counts_them() {
 }
 
 /// The reset with which an agent reports that its service has reset the connection.
-const BY_SERVICE: Word = Word::Reset(Reset { reason: Reason::ConnectionLost, started: true });
+const BY_SERVICE: StreamEvent =
+    StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true });
 
 /// Establishes a connection from a client of the node `entry` to an agent of node 1.
 fn across(entry: usize) -> (Cluster, At, StreamId) {
@@ -593,7 +594,9 @@ fn complete_output_outlives_its_agent_unless_access_has_ended() {
                 c.say(0, stream, data(&vec![0; 65_536], window == windows));
             }
             match reason {
-                Some(reason) => c.say(0, stream, Word::Reset(Reset { reason, started: true })),
+                Some(reason) => {
+                    c.say(0, stream, StreamEvent::Reset(Reset { reason, started: true }))
+                }
                 None => c.nodes[1].lose(c.agents[0].1.at),
             }
             c.settle();
@@ -617,7 +620,7 @@ fn relayed_reset_follows_the_data_of_the_client() {
     c.receive((0, client), &vec![0; 100_000]);
     c.nodes[0].lose(client);
     c.settle();
-    c.say(0, stream, Word::Credit(65_536));
-    let words = c.heard(0, stream);
-    assert!(body(&words).len() == 100_000 && matches!(words.last(), Some(Word::Reset(_))));
+    c.say(0, stream, StreamEvent::Credit(65_536));
+    let events = c.heard(0, stream);
+    assert!(body(&events).len() == 100_000 && matches!(events.last(), Some(StreamEvent::Reset(_))));
 }

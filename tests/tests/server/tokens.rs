@@ -7,7 +7,7 @@ use pico_core::id::WorkerId;
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::Message;
 use pico_core::routing::PublicUrl;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ fn aborts(change: impl FnOnce(&mut Rig)) -> bool {
     let late = rig.ask(0, REQUEST);
     assert!(rig.text(late).starts_with("HTTP/1.1 401"), "the token admits no new call");
     change(&mut rig);
-    agent.heard(&mut rig, stream).iter().any(|word| matches!(word, Word::Reset(_)))
+    agent.heard(&mut rig, stream).iter().any(|event| matches!(event, StreamEvent::Reset(_)))
 }
 
 fn verify_again(rig: &mut Rig, result: Option<Grant>) {

@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::cluster_queries::{Net, get, response, send, settings};
-use crate::server::kit::words::fields;
+use crate::server::kit::stream_events::fields;
 use crate::server::kit::{Agent, At, Cluster, Rig, data};
 use http::StatusCode;
 use pico_core::event::AgentState;
@@ -14,7 +14,7 @@ use pico_core::internal::server::ToNode;
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Place, Upstream};
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
 use pico_core::{Machine as _, Reason};
 use pico_shell::clock::Clock;
@@ -82,8 +82,8 @@ impl Site {
         self.agent.called(&mut self.rig).0
     }
 
-    fn say(&mut self, stream: StreamId, word: Word) {
-        self.agent.say(&mut self.rig, stream, word);
+    fn say(&mut self, stream: StreamId, event: StreamEvent) {
+        self.agent.say(&mut self.rig, stream, event);
     }
 
     /// Sends `count` requests, which the service answers at once with `status`.
@@ -115,7 +115,8 @@ impl Site {
     }
 }
 
-const UNREACHABLE: Word = Word::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
+const UNREACHABLE: StreamEvent =
+    StreamEvent::Reset(Reset { reason: Reason::ServiceUnreachable, started: false });
 
 fn request(endpoint: &str, id: &str) -> String {
     format!(
@@ -124,10 +125,10 @@ fn request(endpoint: &str, id: &str) -> String {
     )
 }
 
-fn head(status: u16, end: bool) -> Word {
+fn head(status: u16, end: bool) -> StreamEvent {
     let fields = fields(if status == 101 { &[("upgrade", "pico-tcp")] } else { &[] });
     let head = ResponseHead::new(StatusCode::from_u16(status).unwrap(), b"", fields);
-    Word::Response { head, end }
+    StreamEvent::Response { head, end }
 }
 
 fn json(rig: &mut Rig, path: &str) -> Value {
@@ -251,7 +252,7 @@ fn tcp_service_that_accepts_and_resets_causes_an_error() {
     site.rig.receive(site.client, b"CONNECT db:1 HTTP/1.0\r\n\r\n");
     let stream = site.called();
     site.say(stream, head(101, false));
-    site.say(stream, Word::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
+    site.say(stream, StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
     let traffic = site.endpoint("db")["traffic"].take();
     assert_eq!(pick(&traffic, &["errors", "causes"]), json!([1, {"bad_response": 1}]));
 }
@@ -272,7 +273,7 @@ fn tcp_bytes_are_counted_while_the_connection_is_still_open() {
     let last = Value::from(&found["series"].as_array().unwrap()[86..]);
     assert_eq!(column(&last, "bytes_in"), json!([4, 4, 4, 0]));
     assert_eq!(column(&last, "requests"), json!([1, 0, 0, 0]));
-    site.say(stream, Word::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
+    site.say(stream, StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
     let traffic = site.endpoint("db")["traffic"].take();
     let found = pick(&traffic, &["requests", "errors", "open", "bytes_out", "causes"]);
     assert_eq!(found, json!([1, 0, 0, 15, {}]));
@@ -295,7 +296,7 @@ fn only_the_entry_node_counts_a_request_whatever_its_route() {
     // The shortcut loses the request, which is retried over the link.
     c.ask(0, 0, &request("a", "both"));
     let (stream, _) = c.called(1);
-    c.say(1, stream, Word::Reset(Reset { reason: Reason::Draining, started: false }));
+    c.say(1, stream, StreamEvent::Reset(Reset { reason: Reason::Draining, started: false }));
     let (stream, _) = c.called(tunnel);
     c.say(tunnel, stream, head(500, true));
 

@@ -1,11 +1,11 @@
 //! Request bodies on every route and in both HTTP versions: failover, and bodies that outlive their
 //! response.
 
-use crate::server::kit::words::{GET, body};
+use crate::server::kit::stream_events::{GET, body};
 use crate::server::kit::{Agent, Cluster, Uploader, data};
 use pico_core::Reason;
 use pico_core::id::StreamId;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
 use std::time::Duration;
 
@@ -57,8 +57,8 @@ impl Upload {
         }
     }
 
-    fn say(&mut self, word: Word) {
-        self.c.say(self.agent, self.stream, word);
+    fn say(&mut self, event: StreamEvent) {
+        self.c.say(self.agent, self.stream, event);
         self.client.pump(&mut self.c);
     }
 
@@ -78,14 +78,14 @@ impl Upload {
     fn read_body(&mut self) -> Vec<u8> {
         let mut all = Vec::new();
         loop {
-            let words = self.c.heard(self.agent, self.stream);
-            let more = body(&words);
+            let events = self.c.heard(self.agent, self.stream);
+            let more = body(&events);
             all.extend_from_slice(&more);
-            if matches!(words.last(), Some(Word::Data { end: true, .. })) {
+            if matches!(events.last(), Some(StreamEvent::Data { end: true, .. })) {
                 return all;
             }
-            assert!(!more.is_empty(), "the body stops after {} bytes: {words:?}", all.len());
-            self.say(Word::Credit(more.len()));
+            assert!(!more.is_empty(), "the body stops after {} bytes: {events:?}", all.len());
+            self.say(StreamEvent::Credit(more.len()));
         }
     }
 }
@@ -94,8 +94,8 @@ fn pattern(length: usize) -> Vec<u8> {
     (0..251).cycle().take(length).collect()
 }
 
-fn reset(reason: Reason, started: bool) -> Word {
-    Word::Reset(Reset { reason, started })
+fn reset(reason: Reason, started: bool) -> StreamEvent {
+    StreamEvent::Reset(Reset { reason, started })
 }
 
 #[test]
@@ -202,8 +202,8 @@ fn client_disconnect_during_the_request_body_cancels_the_call() {
             } else {
                 up.c.nodes[0].eof(up.client.at);
             }
-            let words = up.c.heard(up.agent, up.stream);
-            assert_eq!(words.last(), Some(&reset(Reason::Canceled, true)));
+            let events = up.c.heard(up.agent, up.stream);
+            assert_eq!(events.last(), Some(&reset(Reason::Canceled, true)));
             up.c.rest();
         });
     }

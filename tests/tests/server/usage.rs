@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::cluster_queries::settings;
-use crate::server::kit::words::POST;
+use crate::server::kit::stream_events::POST;
 use crate::server::kit::{Agent, Rig, data};
 use crate::server::management_kit::{
     UNIX, backup, call, exchange, managed, node, ok, restore, send, set_clock,

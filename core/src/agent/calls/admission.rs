@@ -21,7 +21,7 @@ use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::head::{RequestHead, text};
 use crate::protocols::http1::{framing, rules};
-use crate::protocols::rpc::{self, Word};
+use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tcp;
 use crate::protocols::tcp::call::Transport;
 use crate::proxy::answer::Reply;
@@ -214,9 +214,9 @@ impl Callers<'_> {
                 recorder.data(tap, self.io.now(), Direction::Response, (&bytes, true));
             }
         });
-        self.send(id, Word::Response { head, end });
+        self.send(id, StreamEvent::Response { head, end });
         if !end {
-            self.send(id, Word::Data { bytes, end: true });
+            self.send(id, StreamEvent::Data { bytes, end: true });
         }
         if !request_complete {
             self.send(id, STOP_SENDING);

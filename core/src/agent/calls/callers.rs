@@ -10,7 +10,7 @@ use crate::basics::reason::Reason;
 use crate::interface::note::Note;
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Secret, Ticket};
-use crate::protocols::rpc::{self, Reset, Word};
+use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel;
 use crate::proxy::call::{Record, Response};
 
@@ -50,7 +50,7 @@ impl<'a> Callers<'a> {
     pub(crate) fn taken(&mut self, id: CallId, count: usize) {
         let credit = self.calls.get_mut(id).map_or(0, |call| call.request.count_taken(count));
         if credit > 0 {
-            self.send(id, Word::Credit(credit));
+            self.send(id, StreamEvent::Credit(credit));
         }
     }
 
@@ -112,25 +112,26 @@ impl<'a> Callers<'a> {
 
     /// Aborts a call and sends a reset to the server.
     pub(crate) fn reset(&mut self, id: CallId, reason: Reason, started: bool) {
-        self.send(id, Word::Reset(Reset { reason, started }));
+        self.send(id, StreamEvent::Reset(Reset { reason, started }));
         self.finish(id, Some(reason));
     }
 
     /// Ends a TCP call whose service has reset its connection. The node gets the reason that all
     /// versions know, and translates it.
     pub(crate) fn service_reset(&mut self, id: CallId) {
-        self.send(id, Word::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
+        self.send(id, StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
         self.finish(id, Some(Reason::ServiceReset));
     }
 
     /// Sends a stream event for a call to the server.
-    pub(crate) fn send(&mut self, id: CallId, word: Word) {
+    pub(crate) fn send(&mut self, id: CallId, event: StreamEvent) {
         if let Some(&mut Call { tunnel: Some(conn), stream, .. }) = self.calls.get_mut(id) {
-            self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word });
+            self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word: event });
         }
     }
 }
 
 /// The reset that asks the server to stop sending the request body, because the response is
 /// complete.
-pub(super) const STOP_SENDING: Word = Word::Reset(Reset { reason: Reason::Closed, started: true });
+pub(super) const STOP_SENDING: StreamEvent =
+    StreamEvent::Reset(Reset { reason: Reason::Closed, started: true });

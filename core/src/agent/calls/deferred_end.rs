@@ -2,7 +2,7 @@
 
 use crate::basics::limits::Limits;
 use crate::basics::time::Instant;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 
 /// The end of a response, deferred until the request body has arrived.
 ///
@@ -12,7 +12,7 @@ use crate::protocols::rpc::Word;
 #[derive(Debug)]
 pub(super) struct DeferredEnd {
     /// The stream event that ends the response.
-    pub(super) word: Word,
+    pub(super) event: StreamEvent,
     /// When the event must be sent even though the request is incomplete.
     pub(super) due: Instant,
     since: Instant,
@@ -21,8 +21,8 @@ pub(super) struct DeferredEnd {
 }
 
 impl DeferredEnd {
-    pub(super) fn new(now: Instant, word: Word, limits: &Limits) -> Self {
-        Self { word, due: now + limits.linger_timeout, since: now, received: 0 }
+    pub(super) fn new(now: Instant, event: StreamEvent, limits: &Limits) -> Self {
+        Self { event, due: now + limits.linger_timeout, since: now, received: 0 }
     }
 
     /// Extends the deadline because `count` more bytes of the request body have arrived.

@@ -12,7 +12,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::Response;
 
 /// Sends a request to a listener's service, regardless of its access rule and of a pause. Reports a
@@ -69,13 +69,13 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
     cx.calls.replays.push_back(id);
     cx.io.timers.want(Timer::Replay(id), Some(cx.io.now() + REPLAY_TIMEOUT));
     // The response is discarded as it arrives, so it needs no flow control.
-    services.forward(cx, id, Word::Credit(usize::MAX / 2));
+    services.forward(cx, id, StreamEvent::Credit(usize::MAX / 2));
     if !body.is_empty() {
         let (bytes, end) = (BytesMut::from(&*body), trailers.is_none());
-        services.forward(cx, id, Word::Data { bytes, end });
+        services.forward(cx, id, StreamEvent::Data { bytes, end });
     }
     if let Some(trailers) = trailers {
-        services.forward(cx, id, Word::Trailers(trailers));
+        services.forward(cx, id, StreamEvent::Trailers(trailers));
     }
     services.connect(cx, id);
 }
@@ -87,7 +87,7 @@ pub(in crate::agent) fn abort(
     id: CallId,
     reason: Reason,
 ) {
-    services.forward(cx, id, Word::Reset(Reset { reason, started: true }));
+    services.forward(cx, id, StreamEvent::Reset(Reset { reason, started: true }));
 }
 
 /// Aborts the replays of one listener, or of all listeners.

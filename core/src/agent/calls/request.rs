@@ -2,7 +2,7 @@
 
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use bytes::{Buf as _, BytesMut};
 use core::net::SocketAddr;
 
@@ -156,36 +156,36 @@ impl Request {
 
     /// Starts an attempt, by passing the request so far to `send`. If `keep` is set, keeps a copy
     /// for a retry.
-    pub(crate) fn start(&mut self, keep: bool, mut send: impl FnMut(Word)) {
+    pub(crate) fn start(&mut self, keep: bool, mut send: impl FnMut(StreamEvent)) {
         let Some(mut replay) = self.replay.take() else {
             return debug_assert!(false, "a request without a copy cannot be sent again");
         };
         if keep || self.is_upgrade() {
             self.replay = Some(replay.clone());
         }
-        send(Word::Request { head: replay.head, end: replay.end });
+        send(StreamEvent::Request { head: replay.head, end: replay.end });
         if self.credit > 0 {
-            send(Word::Credit(self.credit));
+            send(StreamEvent::Credit(self.credit));
         }
         if !self.is_upgrade() {
             send_body(replay.body, replay.tail, send);
         } else if self.upgrade_body > 0 {
             replay.body.truncate(self.upgrade_body);
             self.upgrade_body_left = self.upgrade_body - replay.body.len();
-            send(Word::Data { bytes: replay.body, end: self.upgrade_body_left == 0 });
+            send(StreamEvent::Data { bytes: replay.body, end: self.upgrade_body_left == 0 });
         }
     }
 
     /// Splits off the start of `bytes` that belongs to the body of an upgrade request, and returns
     /// it to be passed to the service.
-    pub(crate) fn split_upgrade_body(&mut self, bytes: &mut BytesMut) -> Option<Word> {
+    pub(crate) fn split_upgrade_body(&mut self, bytes: &mut BytesMut) -> Option<StreamEvent> {
         if !self.is_upgrade() || self.upgrade_body_left == 0 {
             return None;
         }
         let piece = bytes.split_to(bytes.len().min(self.upgrade_body_left));
         self.upgrade_body_left -= piece.len();
         self.buffer(&piece, false);
-        Some(Word::Data { bytes: piece, end: self.upgrade_body_left == 0 })
+        Some(StreamEvent::Data { bytes: piece, end: self.upgrade_body_left == 0 })
     }
 
     /// Handles a body chunk, and returns `true` if it can be passed to the service now. `sent` is
@@ -229,7 +229,7 @@ impl Request {
     }
 
     /// Handles a 101 response, by passing the data that was held until then to `send`.
-    pub(crate) fn accept_upgrade(&mut self, send: impl FnMut(Word)) {
+    pub(crate) fn accept_upgrade(&mut self, send: impl FnMut(StreamEvent)) {
         self.kind = Kind::Upgraded;
         if let Some(mut replay) = self.replay.take() {
             // Skip the request body, which was already sent and is not part of the upgraded
@@ -290,12 +290,12 @@ impl Request {
     }
 }
 
-fn send_body(body: BytesMut, tail: Tail, mut send: impl FnMut(Word)) {
+fn send_body(body: BytesMut, tail: Tail, mut send: impl FnMut(StreamEvent)) {
     let end = matches!(tail, Tail::End);
     if end || !body.is_empty() {
-        send(Word::Data { bytes: body, end });
+        send(StreamEvent::Data { bytes: body, end });
     }
     if let Tail::Trailers(fields) = tail {
-        send(Word::Trailers(fields));
+        send(StreamEvent::Trailers(fields));
     }
 }

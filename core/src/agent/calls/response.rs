@@ -13,7 +13,7 @@ use crate::basics::reason::Reason;
 use crate::basics::varint::wide;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::{Cause, Defect, rules};
-use crate::protocols::rpc::{self, Word};
+use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tunnel;
 use crate::proxy::call::{self, Response};
 use http::StatusCode;
@@ -70,7 +70,7 @@ impl Callers<'_> {
             Some(Visitor::Preflight) => {
                 strip_preflight_response(&mut head.fields);
                 if !(interim || end) {
-                    self.send_headers(id, Word::Response { head, end: true });
+                    self.send_headers(id, StreamEvent::Response { head, end: true });
                     self.discard_body(id);
                     return false;
                 }
@@ -80,9 +80,9 @@ impl Callers<'_> {
         }
         call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
         if end && call.must_defer_end() {
-            return self.defer_end(id, Word::Response { head, end });
+            return self.defer_end(id, StreamEvent::Response { head, end });
         }
-        self.send_headers(id, Word::Response { head, end });
+        self.send_headers(id, StreamEvent::Response { head, end });
         end && self.end_response(id)
     }
 
@@ -115,10 +115,10 @@ impl Callers<'_> {
         }
         self.calls.busy.extend(call.count_body(bytes.len()));
         if end && call.must_defer_end() {
-            self.send(id, Word::Data { bytes, end: false });
-            return self.defer_end(id, Word::Data { bytes: BytesMut::new(), end });
+            self.send(id, StreamEvent::Data { bytes, end: false });
+            return self.defer_end(id, StreamEvent::Data { bytes: BytesMut::new(), end });
         }
-        self.send(id, Word::Data { bytes, end });
+        self.send(id, StreamEvent::Data { bytes, end });
         end && self.end_response(id)
     }
 
@@ -126,16 +126,16 @@ impl Callers<'_> {
     pub(crate) fn trailers(&mut self, id: CallId, fields: Fields) -> bool {
         self.calls.capture_trailers(self.io, id, Direction::Response, &fields);
         if self.calls.get_mut(id).is_some_and(|call| call.must_defer_end()) {
-            return self.defer_end(id, Word::Trailers(fields));
+            return self.defer_end(id, StreamEvent::Trailers(fields));
         }
-        self.send_headers(id, Word::Trailers(fields));
+        self.send_headers(id, StreamEvent::Trailers(fields));
         self.end_response(id)
     }
 
     /// Ends the response, but keeps its last stream event until the request ends or pauses.
-    fn defer_end(&mut self, id: CallId, word: Word) -> bool {
+    fn defer_end(&mut self, id: CallId, event: StreamEvent) -> bool {
         if let Some(call) = self.calls.get_mut(id) {
-            let end = DeferredEnd::new(self.io.now(), word, &self.io.limits);
+            let end = DeferredEnd::new(self.io.now(), event, &self.io.limits);
             self.io.timers.want(Timer::DeferredEnd(id), Some(end.due));
             call.deferred_end = Some(Box::new(end));
         }
@@ -156,7 +156,7 @@ impl Callers<'_> {
     pub(super) fn release_end(&mut self, id: CallId) {
         if let Some(end) = self.calls.get_mut(id).and_then(|call| call.deferred_end.take()) {
             self.io.timers.forget(Timer::DeferredEnd(id));
-            self.send_headers(id, end.word);
+            self.send_headers(id, end.event);
         }
     }
 
@@ -173,7 +173,7 @@ impl Callers<'_> {
     /// Sends response headers or trailers to the server, and reports an error if they exceed the
     /// node's size limit. The tunnel also resets the call in that case, but the call may be removed
     /// before that reset is polled, so the error is reported here.
-    fn send_headers(&mut self, id: CallId, word: Word) {
+    fn send_headers(&mut self, id: CallId, event: StreamEvent) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let (Some(conn), stream) = (call.tunnel, call.stream) else { return };
         let aborted =
@@ -181,8 +181,9 @@ impl Callers<'_> {
         if aborted(self.uplinks) != Some(false) {
             return;
         }
-        let status = if let Word::Response { head, .. } = &word { Some(head.status) } else { None };
-        self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word });
+        let status =
+            if let StreamEvent::Response { head, .. } = &event { Some(head.status) } else { None };
+        self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word: event });
         if aborted(self.uplinks) == Some(true) {
             if let Some(record) = &mut call.record {
                 record.reason = Some(Reason::BadResponse);

@@ -8,7 +8,7 @@ use crate::agent::settings::socket_fault;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::Response;
 
 impl Callers<'_> {
@@ -80,7 +80,7 @@ impl Callers<'_> {
         let is_route =
             self.calls.get_mut(id).is_some_and(|call| self.listeners.is_route(call.route.backend));
         let reason = if is_route { Reason::RouteUnreachable } else { Reason::ServiceUnreachable };
-        self.send(id, Word::Reset(Reset { reason, started }));
+        self.send(id, StreamEvent::Reset(Reset { reason, started }));
         self.finish(id, Some(Reason::ServiceUnreachable));
     }
 
@@ -99,7 +99,7 @@ impl Callers<'_> {
         if call.response < Response::Begun && reason == Reason::WriteTimeout {
             // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
             // failure of the tunnel rather than of the service.
-            self.send(id, Word::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
+            self.send(id, StreamEvent::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
             self.finish(id, Some(reason));
         } else if call.response < Response::Begun {
             // Report `BadResponse`, unless the request's own framing caused the failure.

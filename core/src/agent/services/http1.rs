@@ -17,7 +17,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Fault};
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::{client, rules};
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call::Response;
 
 /// The HTTP/1 connections to all services, and the pools of the idle ones.
@@ -123,11 +123,11 @@ impl Http1 {
     }
 
     /// Passes a stream event from the caller to a connection.
-    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, word: Word) {
+    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, event: StreamEvent) {
         let Some(local) = self.conns.get_mut(conn) else {
             return debug_assert!(false, "a call is detached when its connection closes");
         };
-        local.send(io.now(), word, false);
+        local.send(io.now(), event, false);
         io.mark(conn);
     }
 
@@ -412,20 +412,20 @@ impl Conn {
         (self.client, self.peer) = (request.client(), request.peer());
         self.keep = if request.has_body() { Duration::ZERO } else { io.limits.pool_timeout };
         let upgrade = request.is_upgrade();
-        request.start(self.reused.is_some(), |word| self.send(io.now(), word, upgrade));
+        request.start(self.reused.is_some(), |event| self.send(io.now(), event, upgrade));
         io.mark(conn);
     }
 
     /// Passes a stream event to the state machine. `upgrade` applies only to a request head.
     #[inline]
-    fn send(&mut self, now: Instant, word: Word, upgrade: bool) {
-        let input = match word {
-            Word::Request { head, end } => client::Input::Request { head, end, upgrade },
-            Word::Data { bytes, end } => client::Input::Data { bytes, end },
-            Word::Trailers(fields) => client::Input::Trailers(fields),
-            Word::Credit(more) => client::Input::Credit(more),
-            Word::Reset(_) => client::Input::Abort,
-            Word::Response { .. } => {
+    fn send(&mut self, now: Instant, event: StreamEvent, upgrade: bool) {
+        let input = match event {
+            StreamEvent::Request { head, end } => client::Input::Request { head, end, upgrade },
+            StreamEvent::Data { bytes, end } => client::Input::Data { bytes, end },
+            StreamEvent::Trailers(fields) => client::Input::Trailers(fields),
+            StreamEvent::Credit(more) => client::Input::Credit(more),
+            StreamEvent::Reset(_) => client::Input::Abort,
+            StreamEvent::Response { .. } => {
                 return debug_assert!(false, "a service receives no responses");
             }
         };
@@ -437,7 +437,7 @@ impl Conn {
     /// Updates the keep-alive and upgrade state from response headers.
     fn on_response(&mut self, io: &mut Io, conn: ConnId, call: &mut Call, head: &ResponseHead) {
         if head.status == http::StatusCode::SWITCHING_PROTOCOLS {
-            call.request.accept_upgrade(|word| self.send(io.now(), word, false));
+            call.request.accept_upgrade(|event| self.send(io.now(), event, false));
             io.mark(conn);
         } else if !head.status.is_informational() {
             // Some services do not read the body of a request that they reject, and then parse it

@@ -24,7 +24,7 @@ use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::http1::{Cause, Defect};
 use crate::protocols::http2::StreamId;
 use crate::protocols::http2::client::{self, Input, Machine};
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 
 /// The HTTP/2 connections to all services.
 #[derive(Debug)]
@@ -111,11 +111,11 @@ impl Http2 {
     }
 
     /// Passes a stream event from the caller to a stream of a connection.
-    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, stream: StreamId, word: Word) {
+    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, stream: StreamId, event: StreamEvent) {
         let Some(shared) = self.conns.get_mut(conn) else {
             return debug_assert!(false, "a call is detached when its connection closes");
         };
-        shared.send(io.now(), stream, word);
+        shared.send(io.now(), stream, event);
         io.mark(conn);
     }
 
@@ -197,7 +197,7 @@ impl Http2 {
                 // before processing it.
                 let keep = call.request.retries() < REFUSALS_MAX
                     && call.request.is_unseen_within(self.limits.replay_bytes);
-                call.request.start(keep, |word| shared.send(cx.io.now(), stream, word));
+                call.request.start(keep, |event| shared.send(cx.io.now(), stream, event));
                 cx.io.mark(conn);
             } else if greeting && call.request.peer().is_some() {
                 skipped.extend(sharing.waiting.pop_front());
@@ -429,17 +429,17 @@ impl Http2 {
 }
 
 impl Conn {
-    fn send(&mut self, now: Instant, stream: StreamId, word: Word) {
-        let input = match word {
-            Word::Request { head, end } => Input::Request { stream, head, end },
-            Word::Data { bytes, end } => Input::Data { stream, bytes, end },
-            Word::Trailers(fields) => Input::Trailers(stream, fields),
-            Word::Credit(more) => Input::Credit(stream, more),
-            Word::Reset(_) => {
+    fn send(&mut self, now: Instant, stream: StreamId, event: StreamEvent) {
+        let input = match event {
+            StreamEvent::Request { head, end } => Input::Request { stream, head, end },
+            StreamEvent::Data { bytes, end } => Input::Data { stream, bytes, end },
+            StreamEvent::Trailers(fields) => Input::Trailers(stream, fields),
+            StreamEvent::Credit(more) => Input::Credit(stream, more),
+            StreamEvent::Reset(_) => {
                 self.calls.remove(&stream);
                 Input::Abort(stream)
             }
-            Word::Response { .. } => {
+            StreamEvent::Response { .. } => {
                 return debug_assert!(false, "a service receives no responses");
             }
         };

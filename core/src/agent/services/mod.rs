@@ -62,7 +62,7 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use http1::Http1;
 use http2::Http2;
 use route::Path;
@@ -219,13 +219,13 @@ impl Services {
     }
 
     /// Handles a stream event that the server sent for a call, which may have finished.
-    pub(super) fn forward(&mut self, cx: &mut Callers<'_>, id: CallId, mut word: Word) {
+    pub(super) fn forward(&mut self, cx: &mut Callers<'_>, id: CallId, mut event: StreamEvent) {
         let Some(call) = cx.calls.get_mut(id) else { return };
         let route = call.route;
-        let passes = match &mut word {
-            Word::Request { .. } | Word::Response { .. } => false,
-            Word::Data { bytes, end } => self.receive(cx, id, bytes, *end),
-            Word::Trailers(fields) if call.request.allows_trailers() => {
+        let passes = match &mut event {
+            StreamEvent::Request { .. } | StreamEvent::Response { .. } => false,
+            StreamEvent::Data { bytes, end } => self.receive(cx, id, bytes, *end),
+            StreamEvent::Trailers(fields) if call.request.allows_trailers() => {
                 if let Some(rules) = &cx.listeners.backend(route.backend).headers {
                     rules.strip_request(fields);
                 }
@@ -236,20 +236,24 @@ impl Services {
                 passes
             }
             // Treat trailers on an upgraded connection as the end of the stream.
-            Word::Trailers(_) => {
-                return self.forward(cx, id, Word::Data { bytes: BytesMut::new(), end: true });
+            StreamEvent::Trailers(_) => {
+                return self.forward(
+                    cx,
+                    id,
+                    StreamEvent::Data { bytes: BytesMut::new(), end: true },
+                );
             }
-            Word::Credit(count) => {
+            StreamEvent::Credit(count) => {
                 call.request.add_credit(*count);
-                return self.send(cx.io, route, word);
+                return self.send(cx.io, route, event);
             }
-            Word::Reset(reset) => {
+            StreamEvent::Reset(reset) => {
                 return cx
                     .cancel(id, reset.reason, |cx, route, why| self.detach(cx, id, route, why));
             }
         };
         if passes {
-            self.send(cx.io, route, word);
+            self.send(cx.io, route, event);
             if cx.calls.get_mut(id).is_some_and(|call| call.is_over()) {
                 cx.finish(id, None);
                 route.conn().into_iter().for_each(|conn| self.release(conn));
@@ -260,8 +264,8 @@ impl Services {
     /// Resets a call at both the server and the service.
     pub(super) fn abort(&mut self, cx: &mut Callers<'_>, id: CallId, reason: Reason) {
         let reset = Reset { reason, started: true };
-        cx.send(id, Word::Reset(reset));
-        self.forward(cx, id, Word::Reset(reset));
+        cx.send(id, StreamEvent::Reset(reset));
+        self.forward(cx, id, StreamEvent::Reset(reset));
     }
 
     /// Handles a request body chunk. Returns `true` if `bytes` must be passed to the service now.
@@ -282,11 +286,11 @@ impl Services {
     }
 
     /// Passes a stream event to the service, if the call has an open connection.
-    fn send(&mut self, io: &mut Io, route: Route, word: Word) {
+    fn send(&mut self, io: &mut Io, route: Route, event: StreamEvent) {
         match route.path {
-            Path::Open { conn, stream } if route.http2 => self.http2.send(io, conn, stream, word),
-            Path::Open { conn, .. } if route.tcp => self.tcp.send(io, conn, word),
-            Path::Open { conn, .. } => self.http1.send(io, conn, word),
+            Path::Open { conn, stream } if route.http2 => self.http2.send(io, conn, stream, event),
+            Path::Open { conn, .. } if route.tcp => self.tcp.send(io, conn, event),
+            Path::Open { conn, .. } => self.http1.send(io, conn, event),
             Path::Resolving { .. } | Path::Dialing { .. } => {}
         }
     }
@@ -309,7 +313,7 @@ impl Services {
                 self.close(cx.io, conn);
             }
             Path::Open { conn, .. } => {
-                self.send(cx.io, route, Word::Reset(Reset { reason, started: true }));
+                self.send(cx.io, route, StreamEvent::Reset(Reset { reason, started: true }));
                 self.release(conn);
             }
         }

@@ -7,7 +7,7 @@ use crate::basics::time::Instant;
 use crate::interface::event::{ConnectionChange, Event};
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::resume::{self, Action, Budget, End, Machine, ResumeReason, Role};
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::{self, Stream};
 use bytes::BytesMut;
 use core::net::SocketAddr;
@@ -68,22 +68,24 @@ impl Session {
         let Some(call) = cx.calls.get_mut(id) else { return };
         call.is_resumable = true;
         self.machine.credit(call.request.credit());
-        call.request.accept_upgrade(|word| self.on_call_event(cx.io.now(), word));
+        call.request.accept_upgrade(|event| self.on_call_event(cx.io.now(), event));
         let mut head = tcp::call::response(tcp::call::Transport::Tcp);
         self.grant.write(&mut head.fields);
         cx.response(id, head, false);
     }
 
-    pub(super) fn on_call_event(&mut self, now: Instant, word: Word) {
-        match word {
-            Word::Data { bytes, end } => {
+    pub(super) fn on_call_event(&mut self, now: Instant, event: StreamEvent) {
+        match event {
+            StreamEvent::Data { bytes, end } => {
                 self.received += bytes.len();
                 self.has_call_ended = end;
                 self.machine.receive(now, bytes, end);
             }
-            Word::Credit(count) => self.machine.credit(count),
-            Word::Reset(reset) => self.machine.detach(now, reset.reason),
-            Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {
+            StreamEvent::Credit(count) => self.machine.credit(count),
+            StreamEvent::Reset(reset) => self.machine.detach(now, reset.reason),
+            StreamEvent::Request { .. }
+            | StreamEvent::Response { .. }
+            | StreamEvent::Trailers(_) => {
                 debug_assert!(false, "a raw stream carries only data");
             }
         }

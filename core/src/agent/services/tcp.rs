@@ -17,7 +17,7 @@ use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
 use crate::protocols::resume::handshake::{Digest, Grant, Request, Ticket};
 use crate::protocols::resume::{Budget, ResumeReason};
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::call::Transport;
 use crate::protocols::tcp::{self, Stream};
 
@@ -131,7 +131,7 @@ impl Tcp {
         }
         if let Some(old) = current.replace(id) {
             let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
-            cx.send(old, Word::Reset(reset));
+            cx.send(old, StreamEvent::Reset(reset));
             cx.finish(old, None);
         }
         if let Some(call) = cx.calls.get_mut(id) {
@@ -230,18 +230,18 @@ impl Tcp {
     }
 
     /// Passes a stream event from the caller to a connection.
-    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, word: Word) {
+    pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, event: StreamEvent) {
         match self.conns.get_mut(conn).map(|local| &mut **local) {
             Some(Conn { session: Some(session), .. }) => {
-                if let Word::Reset(reset) = &word
+                if let StreamEvent::Reset(reset) = &event
                     && ResumeReason::Departed.matches(reset.reason)
                     && !session.machine.is_suspended()
                 {
                     self.departed.insert(conn, session.client.ip());
                 }
-                session.on_call_event(io.now(), word);
+                session.on_call_event(io.now(), event);
             }
-            Some(Conn { stream: Some(stream), .. }) => send(stream, io.now(), word),
+            Some(Conn { stream: Some(stream), .. }) => send(stream, io.now(), event),
             Some(_) | None => debug_assert!(false, "a call ends when its connection closes"),
         }
         io.mark(conn);
@@ -365,7 +365,7 @@ impl Conn {
             return session.accept(cx, id);
         }
         stream.credit(now, call.request.credit());
-        call.request.accept_upgrade(|word| send(stream, now, word));
+        call.request.accept_upgrade(|event| send(stream, now, event));
         cx.response(id, tcp::call::response(self.transport), false);
     }
 }
@@ -375,12 +375,12 @@ fn udp_route(cx: &mut Callers<'_>, call: Option<CallId>) -> Option<Route> {
     Some(cx.calls.get_mut(call?)?.route).filter(|route| route.udp)
 }
 
-fn send(stream: &mut Stream, now: Instant, word: Word) {
-    match word {
-        Word::Data { bytes, end } => stream.send(now, bytes, end),
-        Word::Credit(count) => stream.credit(now, count),
-        Word::Reset(reset) => stream.reset(now, reset.reason),
-        Word::Request { .. } | Word::Response { .. } | Word::Trailers(_) => {
+fn send(stream: &mut Stream, now: Instant, event: StreamEvent) {
+    match event {
+        StreamEvent::Data { bytes, end } => stream.send(now, bytes, end),
+        StreamEvent::Credit(count) => stream.credit(now, count),
+        StreamEvent::Reset(reset) => stream.reset(now, reset.reason),
+        StreamEvent::Request { .. } | StreamEvent::Response { .. } | StreamEvent::Trailers(_) => {
             debug_assert!(false, "a raw stream carries only data");
         }
     }

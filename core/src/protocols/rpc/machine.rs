@@ -6,7 +6,7 @@ use super::heartbeat::Heartbeat;
 use super::hello::{self, Settings};
 use super::send::Sender;
 use super::stream::{Stage, Stream, Tail, Window};
-use super::{Action, Identity, Input, Reset, Role, Word, block};
+use super::{Action, Identity, Input, Reset, Role, StreamEvent, block};
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
@@ -244,8 +244,8 @@ impl<T: Copy> Machine<T> {
             Some(Reason::HeadTooLarge)
         };
         if let Some(reason) = refusal {
-            let word = Word::Reset(Reset { reason, started: false });
-            self.actions.push_back(Action::Said { stream: id, tag: Some(tag), word });
+            let event = StreamEvent::Reset(Reset { reason, started: false });
+            self.actions.push_back(Action::Said { stream: id, tag: Some(tag), word: event });
             return;
         }
         self.local.open += 1;
@@ -383,8 +383,8 @@ impl<T: Copy> Machine<T> {
         for (id, stream) in self.streams.take() {
             if !stream.is_detached() {
                 let started = !self.is_local(id) || self.sender.was_taken(stream.message);
-                let word = Word::Reset(Reset { reason, started });
-                self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word });
+                let event = StreamEvent::Reset(Reset { reason, started });
+                self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word: event });
             }
         }
         (self.local.open, self.remote.open) = (0, 0);
@@ -442,7 +442,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
                     stream.tag = Some(tag);
                 }
             }
-            Input::Say { stream, word } => self.send_event(stream, word),
+            Input::Say { stream, word: event } => self.send_event(stream, event),
             Input::Room(room) => self.set_room(room),
             Input::Drain => self.drain(),
             Input::Ping
@@ -516,7 +516,7 @@ fn credit_action<T: Copy>(
     let is_udp = stream.transport == Some(Transport::Udp);
     let most = if is_udp { udp::BACKLOG_BYTES } else { limits.window_bytes_max.max(RELEASED_MIN) };
     let credit = stream.release_credit(most)?;
-    Some(Action::Said { stream: id, tag: stream.tag, word: Word::Credit(credit) })
+    Some(Action::Said { stream: id, tag: stream.tag, word: StreamEvent::Credit(credit) })
 }
 
 /// The cap on a stream's usable send credit plus its queued data, in bytes. `window_bytes_max`

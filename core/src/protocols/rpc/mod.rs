@@ -28,20 +28,21 @@
 //! opened once the peer's HELLO has produced [`Action::Ready`].
 //!
 //! 1. The caller passes [`Input::Open`] with the request head. The callee gets [`Action::Opened`].
-//! 2. The bodies, the response head and any trailers travel as [stream events](Word). One side
-//!    passes [`Input::Say`], and the other gets [`Action::Said`].
-//! 3. The call ends when both directions have ended, or when either side sends [`Word::Reset`].
+//! 2. The bodies, the response head and any trailers travel as [stream events](StreamEvent). One
+//!    side passes [`Input::Say`], and the other gets [`Action::Said`].
+//! 3. The call ends when both directions have ended, or when either side sends
+//!    [`StreamEvent::Reset`].
 //!
 //! # Flow control
 //!
 //! A side may send only as many body bytes as it has *credit* for. The machine emits
-//! [`Word::Credit`] at the start of a call, and whenever the peer grants more. Add up these amounts
-//! for each call, and subtract the bytes that you send.
+//! [`StreamEvent::Credit`] at the start of a call, and whenever the peer grants more. Add up these
+//! amounts for each call, and subtract the bytes that you send.
 //!
-//! The receiver of a body sends `Word::Credit` for the bytes that it has consumed, or the sender
-//! stalls after one [window](crate::Limits::window_bytes). A proxy does this only after the next
-//! hop has accepted the bytes, so that backpressure reaches the source. The machine batches credit
-//! and enlarges the windows of fast calls, so the two sides see different amounts.
+//! The receiver of a body sends `StreamEvent::Credit` for the bytes that it has consumed, or the
+//! sender stalls after one [window](crate::Limits::window_bytes). A proxy does this only after the
+//! next hop has accepted the bytes, so that backpressure reaches the source. The machine batches
+//! credit and enlarges the windows of fast calls, so the two sides see different amounts.
 //!
 //! # Panics
 //!
@@ -74,17 +75,20 @@ mod outgoing;
 mod receive;
 mod send;
 mod stream;
+mod stream_event;
 mod turns;
-mod word;
 
 pub use crate::protocols::bearer::Token;
 pub use machine::Machine;
-pub use word::{Reset, Word};
+pub use stream_event::{Reset, StreamEvent};
 
 use crate::basics::id::{InstanceId, StreamId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
+
+#[doc(hidden)]
+pub use crate::compat::aliases::Word;
 
 /// The local side's role. The dialer uses odd stream IDs, and the acceptor uses even ones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -137,7 +141,7 @@ pub enum Input<T> {
         /// The call's stream ID.
         stream: StreamId,
         /// Any stream event except `Request`.
-        word: Word,
+        word: StreamEvent,
     },
     /// Sets the number of bytes that the connection can accept now. Queued data is then put into
     /// frames, up to that amount. Heads and control frames do not wait for capacity.
@@ -187,7 +191,7 @@ pub enum Action<T> {
         /// The identifier that was assigned to the call with `Open` or `Tag`, if any.
         tag: Option<T>,
         /// The stream event. The call ends after a `Reset`, or when both directions have ended.
-        word: Word,
+        word: StreamEvent,
     },
     /// A pong arrived. Holds the measured round-trip time.
     RoundTrip(Duration),

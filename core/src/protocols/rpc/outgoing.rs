@@ -3,7 +3,7 @@
 use super::frame::Kind;
 use super::machine::Machine;
 use super::stream::{Stage, Tail};
-use super::{Action, Reset, Word, block};
+use super::{Action, Reset, StreamEvent, block};
 use crate::basics::id::StreamId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -12,11 +12,11 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::tcp::call::Transport;
 
 impl<T: Copy> Machine<T> {
-    pub(super) fn send_event(&mut self, id: StreamId, word: Word) {
-        match word {
-            Word::Request { .. } => panic!("a call must be started with Input::Open"),
-            Word::Response { head, end } => self.send_response(id, &head, end),
-            Word::Data { bytes, end } => {
+    pub(super) fn send_event(&mut self, id: StreamId, event: StreamEvent) {
+        match event {
+            StreamEvent::Request { .. } => panic!("a call must be started with Input::Open"),
+            StreamEvent::Response { head, end } => self.send_response(id, &head, end),
+            StreamEvent::Data { bytes, end } => {
                 let Some(stream) = self.streams.get_mut(id) else { return };
                 if stream.pending_reset.is_some() {
                     return;
@@ -32,7 +32,7 @@ impl<T: Copy> Machine<T> {
                     self.release_credit(id);
                 }
             }
-            Word::Trailers(fields) => {
+            StreamEvent::Trailers(fields) => {
                 let Some(stream) = self.streams.get_mut(id) else { return };
                 if stream.pending_reset.is_some() {
                     return;
@@ -50,8 +50,8 @@ impl<T: Copy> Machine<T> {
                     self.abort(id, if ours { Reason::HeadTooLarge } else { Reason::BadResponse });
                 }
             }
-            Word::Reset(reset) => self.reset_stream(id, reset),
-            Word::Credit(count) => self.consumed(id, count),
+            StreamEvent::Reset(reset) => self.reset_stream(id, reset),
+            StreamEvent::Credit(count) => self.consumed(id, count),
         }
     }
 
@@ -113,7 +113,7 @@ impl<T: Copy> Machine<T> {
     pub(crate) fn aborted_oversized(&self, id: StreamId) -> bool {
         matches!(
             self.actions.back(),
-            Some(Action::Said { stream, word: Word::Reset(reset), .. })
+            Some(Action::Said { stream, word: StreamEvent::Reset(reset), .. })
                 if *stream == id && reset.reason == Reason::BadResponse
         )
     }
@@ -128,8 +128,8 @@ impl<T: Copy> Machine<T> {
     /// Emits a reset for a call, unless the call's last event has already been emitted.
     pub(super) fn deliver_reset(&mut self, id: StreamId, reset: Reset) {
         if let Some(stream) = self.streams.get(id).filter(|stream| !stream.is_detached()) {
-            let (tag, word) = (stream.tag, Word::Reset(reset));
-            self.actions.push_back(Action::Said { stream: id, tag, word });
+            let (tag, event) = (stream.tag, StreamEvent::Reset(reset));
+            self.actions.push_back(Action::Said { stream: id, tag, word: event });
         }
     }
 

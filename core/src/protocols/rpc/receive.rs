@@ -4,7 +4,7 @@ use super::frame::{Header, Kind, State};
 use super::machine::{ConnectionState, Drain, Machine};
 use super::outgoing::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
-use super::{Action, Reset, Word, block, hello};
+use super::{Action, Reset, StreamEvent, block, hello};
 use crate::basics::id::{InstanceId, StreamId};
 use crate::basics::outbox::split_front;
 use crate::basics::prelude::*;
@@ -174,7 +174,7 @@ impl<T: Copy> Machine<T> {
                 return Ok(());
             }
         }
-        self.deliver(id, Word::Response { head, end });
+        self.deliver(id, StreamEvent::Response { head, end });
         Ok(())
     }
 
@@ -194,7 +194,7 @@ impl<T: Copy> Machine<T> {
             if end {
                 stream.inbound = Stage::Ended;
             }
-            self.deliver(id, Word::Data { bytes, end });
+            self.deliver(id, StreamEvent::Data { bytes, end });
         }
     }
 
@@ -206,7 +206,7 @@ impl<T: Copy> Machine<T> {
         }
         let fields = block::trailers(payload, fields_max)?;
         stream.inbound = Stage::Ended;
-        self.deliver(id, Word::Trailers(fields));
+        self.deliver(id, StreamEvent::Trailers(fields));
         Ok(())
     }
 
@@ -216,7 +216,7 @@ impl<T: Copy> Machine<T> {
             return Err(Reason::ProtocolError);
         }
         stream.inbound = Stage::Ended;
-        self.deliver(id, Word::Data { bytes: BytesMut::new(), end: true });
+        self.deliver(id, StreamEvent::Data { bytes: BytesMut::new(), end: true });
         Ok(())
     }
 
@@ -330,10 +330,10 @@ impl<T: Copy> Machine<T> {
     /// Emits a stream event for a call, unless the local side has stopped receiving on that call.
     /// Removes the stream if it is finished.
     #[inline]
-    fn deliver(&mut self, id: StreamId, word: Word) {
+    fn deliver(&mut self, id: StreamId, event: StreamEvent) {
         if let Some(stream) = self.streams.get(id) {
             if stream.pending_reset.is_none() {
-                self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word });
+                self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word: event });
             }
             if stream.is_done() {
                 self.remove(id);

@@ -27,7 +27,7 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
 use crate::protocols::protection::AccessReport;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::socket::Event;
 use crate::protocols::{rpc, ws};
 
@@ -240,8 +240,8 @@ impl<T: Copy> Machine<T> {
             (Stage::Closed, Some(Action::Closed(reason))) => (*reason, self.actions.pop_back()),
             (Stage::Open | Stage::Closed, _) => return,
         };
-        let word = Word::Reset(Reset { reason, started: false });
-        let reset = rpc::Action::Said { stream, tag: Some(tag), word };
+        let event = StreamEvent::Reset(Reset { reason, started: false });
+        let reset = rpc::Action::Said { stream, tag: Some(tag), word: event };
         self.actions.push_back(Action::Rpc(reset));
         self.actions.extend(closed);
     }

@@ -3,7 +3,7 @@
 use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 
 /// A request or response body passing through a call.
 ///
@@ -85,7 +85,7 @@ impl Body {
     /// Equivalent to [`push`](Self::push) followed by [`next`](Self::next), with a fast path for
     /// the common case in which the chunk does not need to be queued.
     #[inline]
-    pub(crate) fn pass(&mut self, bytes: BytesMut, end: bool) -> Option<Word> {
+    pub(crate) fn pass(&mut self, bytes: BytesMut, end: bool) -> Option<StreamEvent> {
         if self.queue.is_empty() && (1..=self.allowed).contains(&bytes.len()) {
             if end {
                 self.end = End::Plain;
@@ -152,7 +152,7 @@ impl Body {
 
     /// Returns the next body chunk or end-of-body event for the receiver. A chunk is limited to the
     /// receiver's flow-control credit.
-    pub(crate) fn next(&mut self) -> Option<Word> {
+    pub(crate) fn next(&mut self) -> Option<StreamEvent> {
         if let Some(piece) = self.queue.front_mut() {
             let fits = piece.len().min(self.allowed);
             if fits == 0 {
@@ -167,17 +167,17 @@ impl Body {
         if self.end_sent {
             return None;
         }
-        let word = match &mut self.end {
+        let event = match &mut self.end {
             End::Open => return None,
-            End::Plain => Word::Data { bytes: BytesMut::new(), end: true },
-            End::Trailers(fields) => Word::Trailers((**fields).clone()),
+            End::Plain => StreamEvent::Data { bytes: BytesMut::new(), end: true },
+            End::Trailers(fields) => StreamEvent::Trailers((**fields).clone()),
         };
         self.end_sent = true;
-        Some(word)
+        Some(event)
     }
 
     /// Deducts `bytes` from the receiver's credit and wraps them in a data event.
-    fn spend(&mut self, bytes: BytesMut) -> Word {
+    fn spend(&mut self, bytes: BytesMut) -> StreamEvent {
         self.allowed -= bytes.len();
         self.replay.take_if(|sent| sent.len() + bytes.len() > self.replay_max);
         if let Some(sent) = &mut self.replay {
@@ -186,7 +186,7 @@ impl Body {
         let end = self.queue.is_empty() && matches!(self.end, End::Plain);
         self.end_sent = end;
         self.stalls += u64::from(self.allowed == 0 && !end);
-        Word::Data { bytes, end }
+        StreamEvent::Data { bytes, end }
     }
 }
 
@@ -208,7 +208,7 @@ mod tests {
         body.push(BytesMut::new(), true);
         assert!(!body.restart());
         body.credit(1 << 20);
-        let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("no end") };
+        let Some(StreamEvent::Data { bytes, end: true }) = body.next() else { panic!("no end") };
         assert_eq!(bytes.len(), 1 << 16);
         assert!(body.next().is_none() && body.is_over());
         assert!(body.replay.as_ref().is_some_and(|held| held.capacity() <= 1 << 17));
@@ -220,7 +220,10 @@ mod tests {
         body.push(BytesMut::from(&b"abcdefgh"[..]), true);
         for _ in 0..2 {
             body.credit(4);
-            assert_eq!(body.next(), Some(Word::Data { bytes: b"abcd"[..].into(), end: false }));
+            assert_eq!(
+                body.next(),
+                Some(StreamEvent::Data { bytes: b"abcd"[..].into(), end: false })
+            );
             assert!(body.can_replay() && !body.restart());
         }
         body.credit(5);
@@ -259,13 +262,15 @@ mod tests {
         let mut body = Body::new(false, Some(100));
         body.credit(2);
         body.push(BytesMut::from(&b"hello"[..]), false);
-        let Some(Word::Data { bytes, end: false }) = body.next() else { panic!("no chunk") };
+        let Some(StreamEvent::Data { bytes, end: false }) = body.next() else { panic!("no chunk") };
         assert_eq!(bytes, b"he"[..]);
         assert!(body.can_replay() && !body.restart());
         body.push(BytesMut::from(&b"!"[..]), true);
         for _ in 0..2 {
             body.credit(100);
-            let Some(Word::Data { bytes, end: true }) = body.next() else { panic!("no end") };
+            let Some(StreamEvent::Data { bytes, end: true }) = body.next() else {
+                panic!("no end")
+            };
             assert_eq!(bytes, b"hello!"[..]);
             assert!(body.can_replay() && !body.restart());
         }

@@ -26,7 +26,7 @@ use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp;
 use crate::routing::{Place, RouteKey, Tried};
 use credit::RelayCredit;
@@ -112,7 +112,7 @@ pub(crate) enum Action {
     },
     /// Send a stream event of this call to the callee, through the given target (a tunnel or
     /// another node).
-    ToCallee(Place, Word),
+    ToCallee(Place, StreamEvent),
     /// Remove the call from this target's count of calls in flight, which load balancing uses.
     Leave(Place),
     /// Prefer other targets for a while, because this target's agent is paused or cannot reach its
@@ -123,7 +123,7 @@ pub(crate) enum Action {
     /// Send this stream event to the caller. `Credit` lets the caller send more of the request
     /// body. `Reset` aborts the response or, if the caller is a node, reports why there is no
     /// response.
-    ToCaller(Word),
+    ToCaller(StreamEvent),
     /// Send the client an error response on behalf of the service, and report it with
     /// [`Call::on_local_response`].
     Refuse(Reason),
@@ -249,7 +249,7 @@ impl Call {
                 let first = failed.map(|failed| failed.reset);
                 if self.caller == Caller::Node {
                     let reset = first.unwrap_or(Reset { reason: route_error, started: false });
-                    out.extend([Action::ToCaller(Word::Reset(reset)), Action::Over(false)]);
+                    out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Over(false)]);
                 } else {
                     let mapped = first.map(|reset| reason_for_client(reset.reason, self.started));
                     let mapped = mapped.filter(|reason| *reason != Reason::NoUpstream);
@@ -261,14 +261,19 @@ impl Call {
     }
 
     /// Handles a stream event from the caller.
-    pub(crate) fn on_caller_event(&mut self, now: Instant, word: Word, out: &mut VecDeque<Action>) {
-        match word {
-            Word::Data { .. } | Word::Trailers(_)
+    pub(crate) fn on_caller_event(
+        &mut self,
+        now: Instant,
+        event: StreamEvent,
+        out: &mut VecDeque<Action>,
+    ) {
+        match event {
+            StreamEvent::Data { .. } | StreamEvent::Trailers(_)
                 if self.stop_sending.is_some() || self.upload.has_ended() =>
             {
                 return;
             }
-            Word::Data { bytes, end } => {
+            StreamEvent::Data { bytes, end } => {
                 let record = &mut self.record;
                 let taken = wide(bytes.len());
                 record.bytes_in = record.bytes_in.saturating_add(taken);
@@ -279,14 +284,14 @@ impl Call {
                 self.upload.push(bytes, end || self.is_upgrade_declined());
                 self.moved(taken, out);
             }
-            Word::Trailers(fields) => self.upload.trailers(fields),
-            Word::Credit(more) => {
+            StreamEvent::Trailers(fields) => self.upload.trailers(fields),
+            StreamEvent::Credit(more) => {
                 self.download.credit(more);
                 return self.deliver(out);
             }
-            Word::Reset(reset) => {
+            StreamEvent::Reset(reset) => {
                 if let Stage::Live(place) = self.stage {
-                    out.push_back(Action::ToCallee(place, word));
+                    out.push_back(Action::ToCallee(place, event));
                 }
                 self.leave(out);
                 let is_answered = self.download.is_over() || self.record.is_closed_by(reset.reason);
@@ -294,7 +299,7 @@ impl Call {
             }
             // Ignore request and response heads. A caller never sends a response, and its request
             // head was already handled when the call began.
-            Word::Request { .. } | Word::Response { .. } => return,
+            StreamEvent::Request { .. } | StreamEvent::Response { .. } => return,
         }
         if let Stage::Live(place) = self.stage {
             self.send(now, place, out);
@@ -307,7 +312,7 @@ impl Call {
         if let Stage::Live(place) = self.stage
             && self.response < Response::Ended
         {
-            out.push_back(Action::ToCallee(place, Word::Credit(count)));
+            out.push_back(Action::ToCallee(place, StreamEvent::Credit(count)));
         }
     }
 
@@ -340,8 +345,8 @@ impl Call {
     /// Resets the call at the callee with `reason`, if the call is in flight.
     pub(crate) fn cancel(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
         if let Stage::Live(place) = self.stage {
-            let word = Word::Reset(Reset { reason, started: true });
-            out.push_back(Action::ToCallee(place, word));
+            let event = StreamEvent::Reset(Reset { reason, started: true });
+            out.push_back(Action::ToCallee(place, event));
         }
         self.leave(out);
     }
@@ -427,11 +432,11 @@ impl Call {
     /// Forwards as much of the request body as the callee's credit allows.
     fn send(&mut self, now: Instant, place: Place, out: &mut VecDeque<Action>) {
         let mut moved = false;
-        while let Some(word) = self.upload.next() {
+        while let Some(event) = self.upload.next() {
             if let Some(credit) = &mut self.relay_credit {
-                credit.on_forwarded(length(&word));
+                credit.on_forwarded(length(&event));
             }
-            out.push_back(Action::ToCallee(place, word));
+            out.push_back(Action::ToCallee(place, event));
             moved = true;
         }
         self.return_credit(out);
@@ -448,7 +453,7 @@ impl Call {
         if self.response > Response::None || self.upload.has_ended() {
             credit.release();
         }
-        out.extend(credit.take().map(|count| Action::ToCaller(Word::Credit(count))));
+        out.extend(credit.take().map(|count| Action::ToCaller(StreamEvent::Credit(count))));
     }
 
     /// Starts or restarts the response timeout, which runs from the last forwarded request byte.
@@ -469,7 +474,7 @@ impl Call {
             return false;
         }
         if let Some(reset) = self.stop_sending {
-            out.push_back(Action::ToCaller(Word::Reset(reset)));
+            out.push_back(Action::ToCaller(StreamEvent::Reset(reset)));
         }
         self.leave(out);
         if self.caller == Caller::Node {
@@ -485,7 +490,7 @@ impl Call {
             return out.push_back(Action::Refuse(reason));
         }
         self.record.reason = Some(reason);
-        out.push_back(Action::ToCaller(Word::Reset(Reset { reason, started: true })));
+        out.push_back(Action::ToCaller(StreamEvent::Reset(Reset { reason, started: true })));
     }
 
     /// Counts transferred body bytes. After every [`BUSY_BYTES`], marks the target as busy so that
@@ -531,8 +536,8 @@ pub(crate) fn should_forward_interim(status: StatusCode, continued: &mut bool, f
 }
 
 /// Returns the number of body bytes in a stream event.
-fn length(word: &Word) -> usize {
-    if let Word::Data { bytes, .. } = word { bytes.len() } else { 0 }
+fn length(event: &StreamEvent) -> usize {
+    if let StreamEvent::Data { bytes, .. } = event { bytes.len() } else { 0 }
 }
 
 /// The number of body bytes in one call after which its connection counts as busy, because other

@@ -1,7 +1,7 @@
 //! The rest of a request body whose client has already finished its exchange.
 
 use super::Body;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::routing::Place;
 
 /// Request data that still waits for the callee's credit after the client has sent all of its
@@ -23,15 +23,15 @@ impl Remainder {
     }
 
     /// Handles a stream event from the callee, which has nothing left to send but credit or a reset.
-    pub(crate) fn on_callee_event(&mut self, word: &Word) {
-        if let Word::Credit(more) = word {
+    pub(crate) fn on_callee_event(&mut self, event: &StreamEvent) {
+        if let StreamEvent::Credit(more) = event {
             self.body.credit(*more);
         }
-        self.is_reset |= matches!(word, Word::Reset(_));
+        self.is_reset |= matches!(event, StreamEvent::Reset(_));
     }
 
     /// Returns the next stream event for the callee, as far as its credit allows.
-    pub(crate) fn next(&mut self) -> Option<Word> {
+    pub(crate) fn next(&mut self) -> Option<StreamEvent> {
         if self.is_reset { None } else { self.body.next() }
     }
 

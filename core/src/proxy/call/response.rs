@@ -8,7 +8,7 @@ use crate::basics::varint::wide;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use http::StatusCode;
 
 impl Call {
@@ -19,60 +19,60 @@ impl Call {
     pub(crate) fn on_callee_event(
         &mut self,
         now: Instant,
-        word: Word,
+        event: StreamEvent,
         full: bool,
         out: &mut VecDeque<Action>,
     ) {
         let Stage::Live(place) = self.stage else { return };
-        let came = wide(length(&word));
+        let came = wide(length(&event));
         self.record.bytes_out = self.record.bytes_out.saturating_add(came);
         self.moved(came, out);
-        match word {
-            Word::Credit(more) => {
+        match event {
+            StreamEvent::Credit(more) => {
                 let extra = self.upload.credit(more);
                 if let Some(credit) = &mut self.relay_credit {
                     credit.on_granted(more);
                     // A relay keeps no copy of the body, so any retry is now up to the entry node.
                     self.retry_request = None;
                 } else if extra > 0 {
-                    out.push_back(Action::ToCaller(Word::Credit(extra)));
+                    out.push_back(Action::ToCaller(StreamEvent::Credit(extra)));
                 }
                 self.send(now, place, out);
             }
-            Word::Response { head, end } => self.respond(now, head, end, full, out),
-            Word::Data { bytes, end } if self.caller == Caller::Node => {
+            StreamEvent::Response { head, end } => self.respond(now, head, end, full, out),
+            StreamEvent::Data { bytes, end } if self.caller == Caller::Node => {
                 if self.record.is_resumable {
                     self.trail.records.get_or_insert_default().scan(&bytes);
                 }
-                if let Some(word) = self.download.pass(bytes, end) {
-                    self.relay(word, out);
+                if let Some(event) = self.download.pass(bytes, end) {
+                    self.relay(event, out);
                 }
                 self.deliver(out);
             }
-            Word::Data { bytes, end } => {
-                out.push_back(Action::ToCaller(Word::Data { bytes, end }));
+            StreamEvent::Data { bytes, end } => {
+                out.push_back(Action::ToCaller(StreamEvent::Data { bytes, end }));
                 if end {
                     self.response_ended(out);
                 }
             }
-            Word::Trailers(fields) if self.caller == Caller::Node => {
+            StreamEvent::Trailers(fields) if self.caller == Caller::Node => {
                 self.download.trailers(fields);
                 self.deliver(out);
             }
-            Word::Trailers(_) => {
-                out.push_back(Action::ToCaller(word));
+            StreamEvent::Trailers(_) => {
+                out.push_back(Action::ToCaller(event));
                 self.response_ended(out);
             }
-            Word::Reset(reset) => self.failed(now, place, reset, out),
+            StreamEvent::Reset(reset) => self.failed(now, place, reset, out),
             // A callee never sends a request: the RPC state machine rejects such a frame.
-            Word::Request { .. } => {}
+            StreamEvent::Request { .. } => {}
         }
     }
 
     /// Forwards as much of the response body as the calling node's credit allows.
     pub(super) fn deliver(&mut self, out: &mut VecDeque<Action>) {
-        while let Some(word) = self.download.next() {
-            self.relay(word, out);
+        while let Some(event) = self.download.next() {
+            self.relay(event, out);
         }
         if self.download.is_over() {
             self.response_ended(out);
@@ -82,14 +82,14 @@ impl Call {
     /// Forwards a chunk of the response body to the calling node, and grants the callee the same
     /// amount of credit.
     #[inline]
-    fn relay(&self, word: Word, out: &mut VecDeque<Action>) {
-        let taken = length(&word);
-        out.push_back(Action::ToCaller(word));
+    fn relay(&self, event: StreamEvent, out: &mut VecDeque<Action>) {
+        let taken = length(&event);
+        out.push_back(Action::ToCaller(event));
         if let Stage::Live(place) = self.stage
             && taken > 0
             && !self.download.has_ended()
         {
-            out.push_back(Action::ToCallee(place, Word::Credit(taken)));
+            out.push_back(Action::ToCallee(place, StreamEvent::Credit(taken)));
         }
     }
 
@@ -116,7 +116,7 @@ impl Call {
             self.response = Response::Interim;
             self.return_credit(out);
             if should_forward_interim(head.status, &mut self.continued, full) {
-                out.push_back(Action::ToCaller(Word::Response { head, end: false }));
+                out.push_back(Action::ToCaller(StreamEvent::Response { head, end: false }));
             }
             return;
         }
@@ -130,7 +130,7 @@ impl Call {
         self.record.respond(now, head.status);
         self.record.is_open_ended = !self.record.is_tcp() && super::is_open_ended(&head);
         self.trail.responded = Some(now);
-        out.push_back(Action::ToCaller(Word::Response { head, end }));
+        out.push_back(Action::ToCaller(StreamEvent::Response { head, end }));
         if self.is_upgrade_declined() {
             // The upgrade was declined, so end the request and discard data meant for the new
             // protocol.

@@ -8,7 +8,7 @@ use crate::basics::time::Instant;
 use crate::basics::varint::wide;
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::record::Summary;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{Failure, Tried};
 
 impl Call {
@@ -64,7 +64,7 @@ impl Call {
             let end = self.upload.restart();
             out.push_back(Action::Route { endpoint, tried: Some(tried), head, end });
         } else if self.caller == Caller::Node {
-            out.extend([Action::ToCaller(Word::Reset(reset)), Action::Over(false)]);
+            out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Over(false)]);
         } else {
             self.fail(reset.reason, out);
         }
@@ -78,6 +78,6 @@ impl Call {
         self.record.reason =
             Some(if is_ordinary { reset.reason } else { reason_for_client(reset.reason, true) });
         self.leave(out);
-        out.push_back(Action::ToCaller(Word::Reset(reset)));
+        out.push_back(Action::ToCaller(StreamEvent::Reset(reset)));
     }
 }

@@ -5,7 +5,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{Failure, HEADER, Place, Tried};
 
 /// A failed attempt: the target and the reset that ended the call there.
@@ -108,7 +108,7 @@ impl Call {
             } else if self.is_upgraded() {
                 // The service's FIN was already forwarded, but the client must also stop sending,
                 // because nothing receives its data anymore.
-                out.push_back(Action::ToCaller(Word::Reset(reset)));
+                out.push_back(Action::ToCaller(StreamEvent::Reset(reset)));
             }
             return;
         }
@@ -116,7 +116,7 @@ impl Call {
         if whole && !self.download.is_over() && reset.reason == Reason::Closed {
             self.stop_sending = Some(reset);
         } else {
-            out.extend([Action::ToCaller(Word::Reset(reset)), Action::Over(whole)]);
+            out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Over(whole)]);
         }
     }
 

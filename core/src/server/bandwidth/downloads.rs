@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::protocols::head::Fields;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::Body;
 use crate::server::message::CallId;
 
@@ -42,7 +42,7 @@ impl Downloads {
         (call, bytes, end): (CallId, BytesMut, bool),
         limit: impl FnOnce() -> Option<(&'a str, u64)>,
         out: &mut Released,
-    ) -> Option<Word> {
+    ) -> Option<StreamEvent> {
         let length = bytes.len();
         if let Some(download) = self.calls.get_mut(&call) {
             download.length += length;
@@ -57,21 +57,23 @@ impl Downloads {
             self.calls.insert(call, Download { tenant, ticket, body, length, reset: None });
             self.release(cx, out);
         } else {
-            return Some(Word::Data { bytes, end });
+            return Some(StreamEvent::Data { bytes, end });
         }
         None
     }
 
     /// Returns the event if it can pass at once.
-    pub(super) fn on_trailers(&mut self, call: CallId, fields: Fields) -> Option<Word> {
-        let Some(download) = self.calls.get_mut(&call) else { return Some(Word::Trailers(fields)) };
+    pub(super) fn on_trailers(&mut self, call: CallId, fields: Fields) -> Option<StreamEvent> {
+        let Some(download) = self.calls.get_mut(&call) else {
+            return Some(StreamEvent::Trailers(fields));
+        };
         download.body.trailers(fields);
         None
     }
 
     /// Returns the event if it can pass at once. The client still receives a complete response, and
     /// the data that a service has sent before its own reset, which can arrive as `ConnectionLost`.
-    pub(super) fn on_reset(&mut self, call: CallId, reset: Reset) -> Option<Word> {
+    pub(super) fn on_reset(&mut self, call: CallId, reset: Reset) -> Option<StreamEvent> {
         let follows_data = matches!(
             reset.reason,
             Reason::Closed | Reason::Canceled | Reason::ServiceReset | Reason::ConnectionLost
@@ -83,7 +85,7 @@ impl Downloads {
             return None;
         }
         self.remove(call);
-        Some(Word::Reset(reset))
+        Some(StreamEvent::Reset(reset))
     }
 
     pub(super) fn remove(&mut self, call: CallId) {
@@ -101,11 +103,11 @@ impl Downloads {
                 self.scheduler.charge(cx.now, &download.tenant, count, turn.rate);
                 download.length -= count;
                 download.body.credit(count);
-                out.extend(core::iter::from_fn(|| download.body.next()).map(|word| (call, word)));
+                out.extend(core::iter::from_fn(|| download.body.next()).map(|event| (call, event)));
                 if download.length > 0 {
                     download.ticket = self.scheduler.enqueue(cx, &download.tenant, call);
                 } else {
-                    out.extend(download.reset.map(|reset| (call, Word::Reset(reset))));
+                    out.extend(download.reset.map(|reset| (call, StreamEvent::Reset(reset))));
                     self.calls.remove(&call);
                 }
             }

@@ -13,7 +13,7 @@ use super::message::CallId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use downloads::Downloads;
 use uploads::Uploads;
 
@@ -33,7 +33,7 @@ pub struct Report {
 }
 
 /// The delayed events that are now due for delivery to their callers.
-type Released = VecDeque<(CallId, Word)>;
+type Released = VecDeque<(CallId, StreamEvent)>;
 
 /// The current time and limits.
 #[derive(Clone, Copy)]
@@ -53,35 +53,38 @@ impl Shaper {
     pub(super) fn on_callee_event<'a>(
         &mut self,
         cx: Context<'_>,
-        (call, word): (CallId, Word),
+        (call, event): (CallId, StreamEvent),
         tenant: impl FnOnce() -> Option<&'a str>,
-    ) -> Option<Word> {
+    ) -> Option<StreamEvent> {
         let limit = || tenant().and_then(|name| Some((name, cx.rate(name)?)));
         let out = &mut self.released;
-        match word {
-            Word::Credit(count) => self.uploads.on_credit(cx, (call, count), limit, out),
-            Word::Data { bytes, end } => self.downloads.on_data(cx, (call, bytes, end), limit, out),
-            Word::Trailers(fields) => self.downloads.on_trailers(call, fields),
-            Word::Reset(reset) => {
+        match event {
+            StreamEvent::Credit(count) => self.uploads.on_credit(cx, (call, count), limit, out),
+            StreamEvent::Data { bytes, end } => {
+                self.downloads.on_data(cx, (call, bytes, end), limit, out)
+            }
+            StreamEvent::Trailers(fields) => self.downloads.on_trailers(call, fields),
+            StreamEvent::Reset(reset) => {
                 self.uploads.remove(call);
                 self.downloads.on_reset(call, reset)
             }
-            Word::Request { .. } | Word::Response { .. } => Some(word),
+            StreamEvent::Request { .. } | StreamEvent::Response { .. } => Some(event),
         }
     }
 
     /// Observes a caller's event, which is never delayed.
-    pub(super) fn on_caller_event(&mut self, cx: Context<'_>, call: CallId, word: &Word) {
-        match word {
-            Word::Data { bytes, end } => {
+    pub(super) fn on_caller_event(&mut self, cx: Context<'_>, call: CallId, event: &StreamEvent) {
+        match event {
+            StreamEvent::Data { bytes, end } => {
                 self.uploads.on_data(cx, (call, bytes.len(), *end), &mut self.released);
             }
-            Word::Trailers(_) => self.uploads.remove(call),
-            Word::Reset(_) => {
+            StreamEvent::Trailers(_) => self.uploads.remove(call),
+            StreamEvent::Reset(_) => {
                 self.uploads.remove(call);
                 self.downloads.remove(call);
             }
-            Word::Request { .. } | Word::Response { .. } | Word::Credit(_) => {}
+            StreamEvent::Request { .. } | StreamEvent::Response { .. } | StreamEvent::Credit(_) => {
+            }
         }
     }
 
@@ -97,7 +100,7 @@ impl Shaper {
     }
 
     /// Returns the next event to deliver. Deliver all events before the next one from a callee.
-    pub(super) fn poll(&mut self) -> Option<(CallId, Word)> {
+    pub(super) fn poll(&mut self) -> Option<(CallId, StreamEvent)> {
         self.released.pop_front()
     }
 

@@ -6,7 +6,7 @@ use super::scheduler::{Scheduler, min_slice};
 use super::{Context, Released};
 use crate::basics::prelude::*;
 use crate::basics::varint::narrow;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::server::message::CallId;
 use alloc::collections::btree_map::Entry;
 
@@ -42,11 +42,11 @@ impl Uploads {
         (call, count): (CallId, usize),
         limit: impl FnOnce() -> Option<(&'a str, u64)>,
         out: &mut Released,
-    ) -> Option<Word> {
+    ) -> Option<StreamEvent> {
         let upload = match self.calls.entry(call) {
             Entry::Occupied(entry) => entry.into_mut(),
             Entry::Vacant(entry) => {
-                let Some((tenant, rate)) = limit() else { return Some(Word::Credit(count)) };
+                let Some((tenant, rate)) = limit() else { return Some(StreamEvent::Credit(count)) };
                 entry.insert(Upload { tenant: tenant.into(), rate, ..Upload::default() })
             }
         };
@@ -94,7 +94,7 @@ impl Uploads {
                 upload.withheld -= count;
                 upload.unused = upload.unused.saturating_add(count);
                 (upload.ticket, upload.last_slice) = (None, count);
-                out.push_back((call, Word::Credit(count)));
+                out.push_back((call, StreamEvent::Credit(count)));
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::basics::wall::Wall;
 use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server as http1;
 use crate::protocols::http2::PREFACE;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call::{Call, Placement};
 use crate::routing::EndpointId;
 use crate::server::admit::Admission;
@@ -115,10 +115,10 @@ impl Http1Connection {
                 http1::Action::Request(request) => self.requested(request),
                 http1::Action::Malformed(reason) => exchange.malformed(client, reason),
                 http1::Action::Data { bytes, end } => {
-                    exchange.caller_event(client, Word::Data { bytes, end });
+                    exchange.caller_event(client, StreamEvent::Data { bytes, end });
                 }
                 http1::Action::Trailers(fields) => {
-                    exchange.caller_event(client, Word::Trailers(fields));
+                    exchange.caller_event(client, StreamEvent::Trailers(fields));
                 }
                 http1::Action::Taken(count) => exchange.on_written(client, count),
                 http1::Action::Finished => exchange.finish(client),
@@ -166,7 +166,7 @@ impl Http1Connection {
     fn begin_offer(&mut self, end: bool) {
         let Some(offer) = self.offer.take() else { return };
         self.begin(offer.request);
-        self.exchange.caller_event(&mut self.client, Word::Data { bytes: offer.body, end });
+        self.exchange.caller_event(&mut self.client, StreamEvent::Data { bytes: offer.body, end });
     }
 
     fn begin(&mut self, request: http1::Request) {
@@ -180,21 +180,21 @@ impl Http1Connection {
     /// Passes the current request's response and flow-control events to the HTTP/1 state machine.
     fn answer(&mut self) {
         self.http.set_duplex(self.client.clock.now(), self.exchange.is_duplex());
-        while let Some(word) = self.exchange.poll(&mut self.client) {
-            let input = match word {
-                Word::Response { head, end } => http1::Input::Respond { head, end },
-                Word::Data { bytes, end } => http1::Input::Data { bytes, end },
-                Word::Trailers(fields) => http1::Input::Trailers(fields),
-                Word::Credit(more) => http1::Input::Credit(more),
-                Word::Reset(reset)
+        while let Some(event) = self.exchange.poll(&mut self.client) {
+            let input = match event {
+                StreamEvent::Response { head, end } => http1::Input::Respond { head, end },
+                StreamEvent::Data { bytes, end } => http1::Input::Data { bytes, end },
+                StreamEvent::Trailers(fields) => http1::Input::Trailers(fields),
+                StreamEvent::Credit(more) => http1::Input::Credit(more),
+                StreamEvent::Reset(reset)
                     if self.exchange.call_mut().is_some_and(|call| call.outlives_callee(reset)) =>
                 {
                     self.is_orphaned = true;
                     continue;
                 }
-                Word::Reset(_) => http1::Input::Abort,
+                StreamEvent::Reset(_) => http1::Input::Abort,
                 // Requests are never sent to a client.
-                Word::Request { .. } => continue,
+                StreamEvent::Request { .. } => continue,
             };
             self.feed(input);
         }
@@ -344,12 +344,12 @@ impl Connection for Http1Connection {
         self.pump();
     }
 
-    fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
+    fn callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
         self.client.active = self.client.clock.advance(now);
-        self.client.update_detached(serial, &word);
+        self.client.update_detached(serial, &event);
         if !self.closed {
             let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
-            self.exchange.callee_event(&mut self.client, serial, word, full);
+            self.exchange.callee_event(&mut self.client, serial, event, full);
             self.pump();
         }
     }

@@ -17,7 +17,7 @@ use crate::interface::event;
 use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server::Request;
 use crate::protocols::http2::{Buffered, StreamId, Violation, server as http2};
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call::{Call, Placement};
 use crate::routing::EndpointId;
 use crate::server::admit::Admission;
@@ -82,13 +82,13 @@ impl Http2Connection {
                     // A waiting request has no credit, so this can only be the end of an empty body.
                     self.begin_awaited(stream, Buffered::Whole(0));
                     self.with(stream, |one, client| {
-                        one.caller_event(client, Word::Data { bytes, end });
+                        one.caller_event(client, StreamEvent::Data { bytes, end });
                     });
                 }
                 http2::Action::Trailers(stream, fields) => {
                     self.begin_awaited(stream, Buffered::Streamed);
                     self.with(stream, |one, client| {
-                        one.caller_event(client, Word::Trailers(fields));
+                        one.caller_event(client, StreamEvent::Trailers(fields));
                     });
                 }
                 http2::Action::Taken(stream, count) => {
@@ -184,16 +184,16 @@ impl Http2Connection {
         if exchange.is_duplex() != was_duplex {
             self.http.set_duplex(now, stream, !was_duplex);
         }
-        while let Some(word) = exchange.poll(client) {
-            let cut = matches!(word, Word::Reset(_));
-            let input = match word {
-                Word::Response { head, end } => http2::Input::Respond { stream, head, end },
-                Word::Data { bytes, end } => http2::Input::Data { stream, bytes, end },
-                Word::Trailers(fields) => http2::Input::Trailers(stream, fields),
-                Word::Credit(more) => http2::Input::Credit(stream, more),
-                Word::Reset(_) => http2::Input::Abort(stream),
+        while let Some(event) = exchange.poll(client) {
+            let cut = matches!(event, StreamEvent::Reset(_));
+            let input = match event {
+                StreamEvent::Response { head, end } => http2::Input::Respond { stream, head, end },
+                StreamEvent::Data { bytes, end } => http2::Input::Data { stream, bytes, end },
+                StreamEvent::Trailers(fields) => http2::Input::Trailers(stream, fields),
+                StreamEvent::Credit(more) => http2::Input::Credit(stream, more),
+                StreamEvent::Reset(_) => http2::Input::Abort(stream),
                 // Requests are never sent to a client.
-                Word::Request { .. } => continue,
+                StreamEvent::Request { .. } => continue,
             };
             self.http.handle(now, input);
             if cut {
@@ -387,11 +387,11 @@ impl Connection for Http2Connection {
         self.streams.values_mut().filter_map(Exchange::call_mut).for_each(visit);
     }
 
-    fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
+    fn callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
         self.client.active = self.client.clock.advance(now);
-        self.client.update_detached(serial, &word);
+        self.client.update_detached(serial, &event);
         let full = self.http.outbox().len() > self.client.config.limits.outbox_bytes;
-        self.with(stream_of(serial), |one, client| one.callee_event(client, serial, word, full));
+        self.with(stream_of(serial), |one, client| one.callee_event(client, serial, event, full));
         self.pump();
     }
 

@@ -54,7 +54,7 @@ use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
 use crate::protocols::head::RequestHead;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::proxy::call::{self, Record, Remainder};
 use crate::server::admit::Admission;
 use crate::server::config::NodeConfig;
@@ -174,7 +174,7 @@ impl Client {
     }
 
     /// Applies a callee's stream event to a remainder that the worker has not taken over yet.
-    fn update_detached(&mut self, serial: u64, word: &Word) {
+    fn update_detached(&mut self, serial: u64, event: &StreamEvent) {
         if !self.has_detached {
             return;
         }
@@ -182,7 +182,7 @@ impl Client {
             if let Action::Detach(call, remainder) = action
                 && call.serial == serial
             {
-                remainder.on_callee_event(word);
+                remainder.on_callee_event(event);
             }
         }
     }
@@ -192,7 +192,7 @@ impl Client {
     fn carry_out(&mut self, serial: u64, action: call::Action) {
         let call = self.call(serial);
         self.actions.push_back(match action {
-            call::Action::ToCallee(place, word) => Action::Ask(place, call, word),
+            call::Action::ToCallee(place, event) => Action::Ask(place, call, event),
             call::Action::Leave(place) => Action::Leave(place),
             call::Action::Avoid(place) => Action::Avoid(place),
             call::Action::Busy(place) => Action::Busy(place),

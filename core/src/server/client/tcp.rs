@@ -21,7 +21,7 @@ use crate::protocols::http1::put_response;
 use crate::protocols::http1::server::{self as http1, Request};
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::call::Transport;
 use crate::protocols::tcp::postgres::{self, Negotiation};
 use crate::protocols::tcp::{self, Stream};
@@ -143,8 +143,8 @@ impl TcpConnection {
     fn pump(&mut self) {
         let now = self.client.clock.now();
         loop {
-            while let Some(word) = self.exchange.poll(&mut self.client) {
-                self.send_to_client(now, word);
+            while let Some(event) = self.exchange.poll(&mut self.client) {
+                self.send_to_client(now, event);
             }
             let (exchange, client) = (&mut self.exchange, &mut self.client);
             match self.stream.poll() {
@@ -173,7 +173,7 @@ impl TcpConnection {
         if records.is_none_or(|(_, summary)| summary.is_active) {
             self.client.active = now;
         }
-        self.exchange.caller_event(&mut self.client, Word::Data { bytes, end });
+        self.exchange.caller_event(&mut self.client, StreamEvent::Data { bytes, end });
         if let Some((call, (length, summary))) = self.exchange.call_mut().zip(records) {
             call.count_caller_records(length, summary);
         }
@@ -209,16 +209,16 @@ impl TcpConnection {
         }
     }
 
-    fn send_to_client(&mut self, now: Instant, word: Word) {
-        match word {
-            Word::Data { bytes, end } if matches!(self.stage, Stage::Established) => {
+    fn send_to_client(&mut self, now: Instant, event: StreamEvent) {
+        match event {
+            StreamEvent::Data { bytes, end } if matches!(self.stage, Stage::Established) => {
                 self.send_data(now, bytes, end);
             }
-            Word::Credit(more) => {
+            StreamEvent::Credit(more) => {
                 let usable = self.postgres.as_mut().map_or(more, |it| it.on_credit(more));
                 self.stream.credit(now, usable);
             }
-            Word::Response { head, .. } if tcp::call::is_response(self.transport, &head) => {
+            StreamEvent::Response { head, .. } if tcp::call::is_response(self.transport, &head) => {
                 let grant = Grant::read(&head.fields);
                 if grant.is_some() && matches!(self.resumption, Resumption::Off) {
                     return self.abort(Reason::BadResponse);
@@ -226,22 +226,22 @@ impl TcpConnection {
                 self.establish(now, grant);
                 self.move_if_draining();
             }
-            Word::Reset(reset)
+            StreamEvent::Reset(reset)
                 if reset.reason == Reason::ServiceReset
                     || self.exchange.call_mut().is_some_and(|call| call.outlives_callee(reset)) =>
             {
                 self.exchange.give_up(&mut self.client, reset.reason);
                 self.stream.reset(now, reset.reason);
             }
-            Word::Reset(reset) => self.abort(reset.reason),
+            StreamEvent::Reset(reset) => self.abort(reset.reason),
             // Any other response is the node's own error response, whose body has one chunk.
-            Word::Response { head, .. } => self.write_refusal(now, head),
-            Word::Data { bytes, .. } => {
+            StreamEvent::Response { head, .. } => self.write_refusal(now, head),
+            StreamEvent::Data { bytes, .. } => {
                 self.stream.preamble().into_iter().for_each(|outbox| outbox.put(&bytes));
                 self.stream.refuse(now);
                 self.exchange.finish(&mut self.client);
             }
-            Word::Request { .. } | Word::Trailers(_) => {
+            StreamEvent::Request { .. } | StreamEvent::Trailers(_) => {
                 debug_assert!(false, "a raw stream carries only data");
             }
         }
@@ -444,8 +444,8 @@ impl Connection for TcpConnection {
         self.with(now, |exchange, client| exchange.wrong_protocol(client, serial));
     }
 
-    fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
-        self.with(now, |exchange, client| exchange.tcp_callee_event(client, serial, word));
+    fn callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
+        self.with(now, |exchange, client| exchange.tcp_callee_event(client, serial, event));
     }
 
     fn decided(&mut self, now: Instant, decision: &Decision) {

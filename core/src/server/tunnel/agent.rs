@@ -238,11 +238,11 @@ impl AgentConnection {
                     tunnel::Action::Rpc(rpc::Action::Said {
                         stream,
                         tag: Some(call),
-                        mut word,
+                        word: mut event,
                     }) => {
-                        self.streams.attribute_reset(stream, &mut word, tunnel, &self.admission);
-                        self.streams.callee_event(stream, &word);
-                        return Some(Action::Answer(call, word));
+                        self.streams.attribute_reset(stream, &mut event, tunnel, &self.admission);
+                        self.streams.callee_event(stream, &event);
+                        return Some(Action::Answer(call, event));
                     }
                     tunnel::Action::Rpc(action) => self.handle_rpc(now, action),
                     tunnel::Action::Finish => self.actions.push_back(Action::Finish),

@@ -16,7 +16,7 @@ use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::http1::server::Request;
 use crate::protocols::resume::ResumeReason;
-use crate::protocols::rpc::{self, Reset, Word};
+use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tcp;
 use crate::protocols::tunnel::{self, node, stage::Stage};
 use crate::proxy::answer::{self, Reply};
@@ -191,7 +191,7 @@ impl InboundLink {
     fn handle_rpc(&mut self, now: Instant, action: rpc::Action<CallId>) {
         match action {
             rpc::Action::Opened { stream, head, end } => self.begin(now, stream, head, end),
-            rpc::Action::Said { stream, word: Word::Reset(mut reset), .. } => {
+            rpc::Action::Said { stream, word: StreamEvent::Reset(mut reset), .. } => {
                 // The agent would take the end of this link for an operator's `disconnect`.
                 let record = self.calls.get(stream).map(|call| &call.record);
                 if reset.reason == Reason::Closed
@@ -201,9 +201,9 @@ impl InboundLink {
                 }
                 self.on_reset(stream, Sender::Caller, reset);
             }
-            rpc::Action::Said { stream, word, .. } => {
+            rpc::Action::Said { stream, word: event, .. } => {
                 self.with_call(stream, |call, call_actions| {
-                    call.on_caller_event(now, word, call_actions);
+                    call.on_caller_event(now, event, call_actions);
                 });
             }
             rpc::Action::Drained => self.drained = true,
@@ -248,7 +248,7 @@ impl InboundLink {
             }
             Err(reason) => {
                 self.actions.push_back(Action::Relayed { answered: false, stalls: 0 });
-                self.send_event(stream, Word::Reset(Reset { reason, started: false }));
+                self.send_event(stream, StreamEvent::Reset(Reset { reason, started: false }));
             }
         }
     }
@@ -284,7 +284,7 @@ impl InboundLink {
         let can_move = self.calls.get(stream).is_some_and(|call| call.can_move());
         if can_move && !self.resets.holds(stream) {
             let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
-            self.send_event(stream, Word::Reset(reset));
+            self.send_event(stream, StreamEvent::Reset(reset));
             self.apply_reset(stream, (Sender::Caller, reset));
         }
     }
@@ -299,10 +299,10 @@ impl InboundLink {
     }
 
     fn apply_reset(&mut self, stream: StreamId, (sender, reset): (Sender, Reset)) {
-        let (now, word) = (self.clock.now(), Word::Reset(reset));
+        let (now, event) = (self.clock.now(), StreamEvent::Reset(reset));
         self.with_call(stream, |call, call_actions| match sender {
-            Sender::Caller => call.on_caller_event(now, word, call_actions),
-            Sender::Callee => call.on_callee_event(now, word, false, call_actions),
+            Sender::Caller => call.on_caller_event(now, event, call_actions),
+            Sender::Callee => call.on_callee_event(now, event, false, call_actions),
         });
     }
 
@@ -315,13 +315,13 @@ impl InboundLink {
                     let sought = PendingCall { call, endpoint, tried, head, end };
                     self.actions.push_back(Action::Begin(Box::new(sought), None));
                 }
-                call::Action::ToCallee(place, word) => {
-                    self.actions.push_back(Action::Ask(place, call, word));
+                call::Action::ToCallee(place, event) => {
+                    self.actions.push_back(Action::Ask(place, call, event));
                 }
                 call::Action::Leave(place) => self.actions.push_back(Action::Leave(place)),
                 call::Action::Avoid(place) => self.actions.push_back(Action::Avoid(place)),
                 call::Action::Busy(place) => self.actions.push_back(Action::Busy(place)),
-                call::Action::ToCaller(word) => self.send_event(stream, word),
+                call::Action::ToCaller(event) => self.send_event(stream, event),
                 call::Action::Over(answered) => {
                     let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
                     self.actions.push_back(Action::Relayed { answered, stalls });
@@ -334,8 +334,8 @@ impl InboundLink {
     }
 
     /// Sends a stream event to the peer.
-    fn send_event(&mut self, stream: StreamId, word: Word) {
-        self.stage.rpc(self.clock.now(), rpc::Input::Say { stream, word });
+    fn send_event(&mut self, stream: StreamId, event: StreamEvent) {
+        self.stage.rpc(self.clock.now(), rpc::Input::Say { stream, word: event });
     }
 
     /// Closes the connection, and resets the remaining calls, which the peer already considers
@@ -346,7 +346,7 @@ impl InboundLink {
         for stream in streams {
             let reset = Reset { reason: Reason::ConnectionLost, started: true };
             self.with_call(stream, |call, call_actions| {
-                call.on_caller_event(now, Word::Reset(reset), call_actions);
+                call.on_caller_event(now, StreamEvent::Reset(reset), call_actions);
             });
         }
         self.actions.push_back(Action::Closed);
@@ -430,14 +430,14 @@ impl Connection for InboundLink {
         self.calls.get(StreamId(serial)).map(|call| &**call)
     }
 
-    fn callee_event(&mut self, now: Instant, serial: u64, word: Word) {
+    fn callee_event(&mut self, now: Instant, serial: u64, event: StreamEvent) {
         let now = self.clock.advance(now);
-        if let Word::Reset(reset) = word {
+        if let StreamEvent::Reset(reset) = event {
             return self.on_reset(StreamId(serial), Sender::Callee, reset);
         }
         let full = matches!(&self.stage, Stage::Open(tunnel) if tunnel.is_full());
         self.with_call(StreamId(serial), |call, call_actions| {
-            call.on_callee_event(now, word, full, call_actions);
+            call.on_callee_event(now, event, full, call_actions);
         });
         if self.must_move {
             self.move_resumable(StreamId(serial));

@@ -12,7 +12,7 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{Event, Fault};
 use crate::interface::note::Why;
 use crate::protocols::head::{Fields, ResponseHead};
-use crate::protocols::rpc::{self, Reset, Word};
+use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel::stage::{Dial, Stage};
 use crate::protocols::tunnel::{self, ClientHandshake, HandshakeEvent, node};
 use crate::routing::{HEADER, Place};
@@ -114,18 +114,23 @@ impl OutboundLink {
     }
 
     /// Handles a stream event from a caller. Requests are queued while the link is opening.
-    pub(in crate::server) fn caller_event(&mut self, now: Instant, call: CallId, word: Word) {
+    pub(in crate::server) fn caller_event(
+        &mut self,
+        now: Instant,
+        call: CallId,
+        event: StreamEvent,
+    ) {
         let now = self.clock.advance(now);
-        let word = match self.due {
-            Some(due) => self.streams.wait(call, word, due, self.capacity),
-            None => Some(word),
+        let event = match self.due {
+            Some(due) => self.streams.wait(call, event, due, self.capacity),
+            None => Some(event),
         };
-        let Some(word) = word else { return };
+        let Some(event) = event else { return };
         if let Stage::Open(tunnel) = &self.stage {
-            if let Some(input) = self.streams.caller_event(call, word, tunnel) {
+            if let Some(input) = self.streams.caller_event(call, event, tunnel) {
                 self.send(now, input);
             }
-        } else if matches!(word, Word::Request { .. }) {
+        } else if matches!(event, StreamEvent::Request { .. }) {
             let reason = if self.is_opening() { Reason::StreamLimit } else { Reason::UpstreamLost };
             self.bounce(call, reason);
         }
@@ -228,13 +233,13 @@ impl OutboundLink {
         if self.is_opening() {
             return false;
         }
-        let Some((call, words)) = self.streams.pop_queued() else { return false };
+        let Some((call, events)) = self.streams.pop_queued() else { return false };
         if self.capacity == 0 {
             // The peer accepts no calls, so another link would not help.
             self.bounce(call, Reason::StreamLimit);
         } else {
             let place = Place::Node(self.instance);
-            self.actions.extend(words.map(|word| Action::Ask(place, call, word)));
+            self.actions.extend(events.map(|event| Action::Ask(place, call, event)));
         }
         true
     }
@@ -279,9 +284,9 @@ impl OutboundLink {
             // Decline calls that the other node starts. This link carries only outgoing calls, so
             // that node must open its own link.
             rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
-            rpc::Action::Said { stream, tag: Some(call), word } => {
-                self.streams.callee_event(stream, &word);
-                self.actions.push_back(Action::Answer(call, word));
+            rpc::Action::Said { stream, tag: Some(call), word: event } => {
+                self.streams.callee_event(stream, &event);
+                self.actions.push_back(Action::Answer(call, event));
             }
             rpc::Action::Said { tag: None, .. }
             | rpc::Action::RoundTrip(_)
@@ -300,7 +305,7 @@ impl OutboundLink {
         let reset = Reset { reason, started: false };
         // Insert the reset before a pending `Closed`, which must remain the last action.
         let closed = self.actions.pop_back_if(|last| matches!(last, Action::Closed));
-        self.actions.push_back(Action::Answer(call, Word::Reset(reset)));
+        self.actions.push_back(Action::Answer(call, StreamEvent::Reset(reset)));
         self.actions.extend(closed);
     }
 

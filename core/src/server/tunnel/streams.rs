@@ -10,7 +10,7 @@ use crate::basics::varint::wide;
 use crate::protocols::http1::{framing, rules};
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Digest, Grant, Ticket};
-use crate::protocols::rpc::{self, Reset, Word};
+use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel;
 use crate::server::admit::Admission;
 use crate::server::message::CallId;
@@ -35,10 +35,10 @@ pub(super) struct Streams {
 struct Waiting {
     call: CallId,
     until: Instant,
-    request: Word,
+    request: StreamEvent,
     /// The event that ends the queued request, if it has arrived. No body data needs to be stored,
     /// because the caller has no flow-control credit yet.
-    tail: Option<Word>,
+    tail: Option<StreamEvent>,
 }
 
 /// A call in flight.
@@ -75,30 +75,30 @@ impl Streams {
     pub(super) fn wait(
         &mut self,
         call: CallId,
-        word: Word,
+        event: StreamEvent,
         until: Instant,
         most: usize,
-    ) -> Option<Word> {
+    ) -> Option<StreamEvent> {
         if self.find(call).is_some() {
-            return Some(word);
+            return Some(event);
         }
-        match word {
-            Word::Request { .. } if self.waiting.len() / 4 >= most => return Some(word),
-            Word::Request { .. } => {
-                self.waiting.push_back(Waiting { call, until, request: word, tail: None });
+        match event {
+            StreamEvent::Request { .. } if self.waiting.len() / 4 >= most => return Some(event),
+            StreamEvent::Request { .. } => {
+                self.waiting.push_back(Waiting { call, until, request: event, tail: None });
             }
-            Word::Reset(_) => {
+            StreamEvent::Reset(_) => {
                 let place = self.waiting.iter().position(|waiting| waiting.call == call);
                 place.and_then(|place| self.waiting.remove(place));
                 self.shrink();
             }
-            Word::Data { .. } | Word::Trailers(_) => {
+            StreamEvent::Data { .. } | StreamEvent::Trailers(_) => {
                 let mut waiting = self.waiting.iter_mut();
                 if let Some(waiting) = waiting.find(|waiting| waiting.call == call) {
-                    waiting.tail = Some(word);
+                    waiting.tail = Some(event);
                 }
             }
-            Word::Response { .. } | Word::Credit(_) => {}
+            StreamEvent::Response { .. } | StreamEvent::Credit(_) => {}
         }
         None
     }
@@ -130,7 +130,9 @@ impl Streams {
     }
 
     /// Dequeues the oldest call without starting it, and returns it with its events so far.
-    pub(super) fn pop_queued(&mut self) -> Option<(CallId, impl Iterator<Item = Word> + use<>)> {
+    pub(super) fn pop_queued(
+        &mut self,
+    ) -> Option<(CallId, impl Iterator<Item = StreamEvent> + use<>)> {
         let Waiting { call, request, tail, .. } = self.waiting.pop_front()?;
         self.shrink();
         Some((call, core::iter::once(request).chain(tail)))
@@ -146,7 +148,7 @@ impl Streams {
             self.waiting.pop_front_if(|_| !tunnel.is_busy())?;
         self.shrink();
         let request = self.caller_event(call, request, tunnel);
-        let tail = tail.and_then(|word| self.caller_event(call, word, tunnel));
+        let tail = tail.and_then(|event| self.caller_event(call, event, tunnel));
         Some(request.into_iter().chain(tail))
     }
 
@@ -179,10 +181,10 @@ impl Streams {
     pub(super) fn caller_event(
         &mut self,
         call: CallId,
-        mut word: Word,
+        mut event: StreamEvent,
         tunnel: &tunnel::Machine<CallId>,
     ) -> Option<rpc::Input<CallId>> {
-        if let Word::Request { mut head, end } = word {
+        if let StreamEvent::Request { mut head, end } = event {
             let stream = tunnel.next_stream();
             let offers = !end && head.fields.get("upgrade").is_some();
             let plain = offers && !tunnel.takes_upgrade_body();
@@ -208,7 +210,7 @@ impl Streams {
         }
         let stream = self.find(call)?;
         if let Some(Open { left: Some(left), .. }) = self.open.get_mut(stream)
-            && let Word::Data { bytes, end } = &mut word
+            && let StreamEvent::Data { bytes, end } = &mut event
         {
             if *left == 0 {
                 return None;
@@ -216,8 +218,8 @@ impl Streams {
             *left = left.saturating_sub(wide(bytes.len()));
             *end = *left == 0;
         }
-        self.ended(stream, &word, |open| open.request_done = true);
-        Some(rpc::Input::Say { stream, word })
+        self.ended(stream, &event, |open| open.request_done = true);
+        Some(rpc::Input::Say { stream, word: event })
     }
 
     /// Gives a service's reset of a raw stream its own reason. Agents report that reset as a lost
@@ -228,22 +230,23 @@ impl Streams {
     pub(super) fn attribute_reset(
         &mut self,
         stream: StreamId,
-        word: &mut Word,
+        event: &mut StreamEvent,
         tunnel: &tunnel::Machine<CallId>,
         admission: &Admission,
     ) {
-        if let Word::Response { head, .. } = word
+        if let StreamEvent::Response { head, .. } = event
             && head.status == http::StatusCode::SWITCHING_PROTOCOLS
             && let Some(open) = self.open.get_mut(stream)
         {
             open.content = Grant::read(&head.fields)
                 .map_or(Content::Raw, |grant| Content::Resumable(grant.ticket.secret.digest()));
-        } else if let Word::Reset(Reset { reason: reason @ Reason::ConnectionLost, .. }) = word
+        } else if let StreamEvent::Reset(Reset { reason: reason @ Reason::ConnectionLost, .. }) =
+            event
             && tunnel.is_open()
             && self.open.get(stream).is_some_and(|open| open.content != Content::Http)
         {
             *reason = Reason::ServiceReset;
-        } else if let Word::Reset(Reset { reason, .. }) = word
+        } else if let StreamEvent::Reset(Reset { reason, .. }) = event
             && !tunnel.is_open()
             && self
                 .open
@@ -261,18 +264,18 @@ impl Streams {
     }
 
     /// Records a stream event from the callee.
-    pub(super) fn callee_event(&mut self, stream: StreamId, word: &Word) {
-        self.ended(stream, word, |open| open.response_done = true);
+    pub(super) fn callee_event(&mut self, stream: StreamId, event: &StreamEvent) {
+        self.ended(stream, event, |open| open.response_done = true);
     }
 
     /// Records whether an event ends one direction of a call or resets it, and removes the call
     /// once both directions have ended.
-    fn ended(&mut self, stream: StreamId, word: &Word, mark: impl Fn(&mut Open)) {
-        if is_final(word)
+    fn ended(&mut self, stream: StreamId, event: &StreamEvent, mark: impl Fn(&mut Open)) {
+        if is_final(event)
             && let Some(open) = self.open.get_mut(stream)
         {
             mark(open);
-            if matches!(word, Word::Reset(_)) || (open.request_done && open.response_done) {
+            if matches!(event, StreamEvent::Reset(_)) || (open.request_done && open.response_done) {
                 if stream <= self.indexed
                     && let Ok(entry) =
                         self.by_call.find_entry(hash(open.call), |one| *one == stream)
@@ -320,7 +323,7 @@ fn hash(CallId { worker, conn, serial }: CallId) -> u64 {
 /// only receive calls.
 pub(super) const fn decline(stream: StreamId) -> rpc::Input<CallId> {
     let reset = Reset { reason: Reason::NotImplemented, started: false };
-    rpc::Input::Say { stream, word: Word::Reset(reset) }
+    rpc::Input::Say { stream, word: StreamEvent::Reset(reset) }
 }
 
 /// Returns how long a call may wait for a free stream. The wait is short if other upstreams could
@@ -330,10 +333,12 @@ pub(super) const fn queue_timeout(others: bool) -> Duration {
 }
 
 /// Returns whether a stream event is the last one in its direction.
-fn is_final(word: &Word) -> bool {
-    match word {
-        Word::Request { end, .. } | Word::Response { end, .. } | Word::Data { end, .. } => *end,
-        Word::Trailers(_) | Word::Reset(_) => true,
-        Word::Credit(_) => false,
+fn is_final(event: &StreamEvent) -> bool {
+    match event {
+        StreamEvent::Request { end, .. }
+        | StreamEvent::Response { end, .. }
+        | StreamEvent::Data { end, .. } => *end,
+        StreamEvent::Trailers(_) | StreamEvent::Reset(_) => true,
+        StreamEvent::Credit(_) => false,
     }
 }

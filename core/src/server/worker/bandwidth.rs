@@ -3,31 +3,31 @@
 use super::{Lifecycle, Worker};
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::server::bandwidth::Context;
 use crate::server::message::{CallId, ToWorker};
 
 impl Worker {
     /// Delivers a callee's event now, or when its tenant's bandwidth allows.
     #[inline(never)]
-    pub(super) fn shape_callee_event(&mut self, id: CallId, word: Word) {
-        let is_credit = matches!(word, Word::Credit(_));
+    pub(super) fn shape_callee_event(&mut self, id: CallId, event: StreamEvent) {
+        let is_credit = matches!(event, StreamEvent::Credit(_));
         let tenant = || {
             let call = self.conns.get(id.conn)?.connection().call(id.serial)?;
             let is_open = call.is_live() && !(is_credit && call.bodies().0.is_over());
             call.trail.endpoint.as_ref().filter(|_| is_open).map(|key| key.id.tenant_name())
         };
         let cx = Context { now: self.clock.now(), registry: &self.snapshot.registry };
-        match self.shaper.on_callee_event(cx, (id, word), tenant) {
-            Some(word) => self.deliver_to_caller(id, word),
+        match self.shaper.on_callee_event(cx, (id, event), tenant) {
+            Some(event) => self.deliver_to_caller(id, event),
             None => self.deliver_released(),
         }
     }
 
     #[inline(never)]
-    pub(super) fn shape_caller_event(&mut self, call: CallId, word: &Word) {
+    pub(super) fn shape_caller_event(&mut self, call: CallId, event: &StreamEvent) {
         let cx = Context { now: self.clock.now(), registry: &self.snapshot.registry };
-        self.shaper.on_caller_event(cx, call, word);
+        self.shaper.on_caller_event(cx, call, event);
     }
 
     pub(super) fn tick_shaper(&mut self) {
@@ -49,8 +49,8 @@ impl Worker {
     }
 
     fn deliver_released(&mut self) {
-        while let Some((call, word)) = self.shaper.poll() {
-            self.deliver_to_caller(call, word);
+        while let Some((call, event)) = self.shaper.poll() {
+            self.deliver_to_caller(call, event);
         }
     }
 

@@ -11,7 +11,7 @@ use crate::basics::reason::Reason;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{narrow, wide};
 use crate::protocols::http1::rules;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, Placement, Remainder};
 use crate::routing::{
     Failure, HEADER, Place, Protocol, RouteKey, Tried, Upstream, choose, choose_sticky,
@@ -125,7 +125,7 @@ impl Worker {
                 self.health.watch_attempt(now, watched, chosen, (place, holder), sticky);
             }
             self.tally.sent_to(place);
-            self.send_to_callee(place, call, Word::Request { head, end });
+            self.send_to_callee(place, call, StreamEvent::Request { head, end });
         }
     }
 
@@ -146,7 +146,7 @@ impl Worker {
         if let (true, Some(place)) = (self.placed(call, found), place) {
             self.loads.begin(place);
             self.tally.sent_to(place);
-            self.send_to_callee(place, call, Word::Request { head, end });
+            self.send_to_callee(place, call, StreamEvent::Request { head, end });
         }
     }
 
@@ -184,24 +184,24 @@ impl Worker {
     ///
     /// A request forwarded by another node is not queued at a full tunnel, because that node may
     /// know another upstream. This also limits the link streams that one endpoint can occupy.
-    pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, word: Word) {
-        self.health.observe_caller(self.clock.now(), call, &word);
+    pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, event: StreamEvent) {
+        self.health.observe_caller(self.clock.now(), call, &event);
         self.report_ejections();
         if self.has_tenants() {
-            self.shape_caller_event(call, &word);
+            self.shape_caller_event(call, &event);
         }
-        let waits =
-            !matches!(word, Word::Request { .. }) || self.role(call.conn) == Some(Role::Client);
+        let waits = !matches!(event, StreamEvent::Request { .. })
+            || self.role(call.conn) == Some(Role::Client);
         match place {
-            Place::Node(instance) => self.send_over_link(instance, call, word),
+            Place::Node(instance) => self.send_over_link(instance, call, event),
             Place::Tunnel { worker, conn } if worker == self.id => {
-                self.caller_event(conn, call, word, waits);
+                self.caller_event(conn, call, event, waits);
             }
             Place::Tunnel { worker, conn: to } => {
                 let message = if waits {
-                    ToWorker::CallerEvent { to, call, word }
+                    ToWorker::CallerEvent { to, call, event }
                 } else {
-                    ToWorker::RelayedRequest { to, call, word }
+                    ToWorker::RelayedRequest { to, call, event }
                 };
                 self.actions.push_back(message.send(worker));
             }
@@ -210,52 +210,58 @@ impl Worker {
 
     /// Delivers a caller's stream event to a tunnel of this worker. `waits` allows a request to be
     /// queued there. If the tunnel has closed, a request is reset as not started.
-    pub(super) fn caller_event(&mut self, conn: ConnId, call: CallId, word: Word, waits: bool) {
+    pub(super) fn caller_event(
+        &mut self,
+        conn: ConnId,
+        call: CallId,
+        event: StreamEvent,
+        waits: bool,
+    ) {
         if let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
-            agent.caller_event(self.clock.now(), call, word, waits, &self.routes);
+            agent.caller_event(self.clock.now(), call, event, waits, &self.routes);
             self.conns.touch(conn);
-        } else if matches!(word, Word::Request { .. }) {
+        } else if matches!(event, StreamEvent::Request { .. }) {
             let reset = Reset { reason: Reason::UpstreamLost, started: false };
-            self.send_to_caller(call, Word::Reset(reset));
+            self.send_to_caller(call, StreamEvent::Reset(reset));
         }
     }
 
     /// Sends a callee's stream event to the caller.
-    pub(super) fn send_to_caller(&mut self, call: CallId, mut word: Word) {
+    pub(super) fn send_to_caller(&mut self, call: CallId, mut event: StreamEvent) {
         if call.worker == self.id {
-            return self.callee_event(call, word);
+            return self.callee_event(call, event);
         }
         // Copy small data out of the shared read buffer. Otherwise the message would keep the whole
         // buffer allocated until the other worker processes it.
-        if let Word::Data { bytes, .. } = &mut word {
+        if let StreamEvent::Data { bytes, .. } = &mut event {
             unpin(bytes);
         }
-        self.actions.push_back(ToWorker::CalleeEvent { call, word }.send(call.worker));
+        self.actions.push_back(ToWorker::CalleeEvent { call, event }.send(call.worker));
     }
 
     /// Delivers a callee's stream event to a caller on this worker. If the caller's connection has
     /// closed, the event is dropped, because a reset is already on its way to the callee.
-    pub(super) fn callee_event(&mut self, call: CallId, word: Word) {
+    pub(super) fn callee_event(&mut self, call: CallId, event: StreamEvent) {
         if Pings::is_ping(call) {
-            return self.ping_event(call, &word);
+            return self.ping_event(call, &event);
         }
-        self.health.observe_callee(self.clock.now(), call, &word);
+        self.health.observe_callee(self.clock.now(), call, &event);
         self.report_ejections();
-        if self.has_tenants() && !matches!(word, Word::Response { .. }) {
-            return self.shape_callee_event(call, word);
+        if self.has_tenants() && !matches!(event, StreamEvent::Response { .. }) {
+            return self.shape_callee_event(call, event);
         }
-        self.deliver_to_caller(call, word);
+        self.deliver_to_caller(call, event);
     }
 
     /// Delivers a callee's stream event that no bandwidth limit delays any longer.
     #[inline]
-    pub(super) fn deliver_to_caller(&mut self, call: CallId, word: Word) {
+    pub(super) fn deliver_to_caller(&mut self, call: CallId, event: StreamEvent) {
         let now = self.clock.now();
         if let Some(mut remainder) = self.remainders.remove(&call) {
-            remainder.on_callee_event(&word);
+            remainder.on_callee_event(&event);
             self.forward_remainder(call, remainder);
         } else if let Some(entry) = self.conns.get_mut(call.conn) {
-            entry.updated(now, self.wall, &self.snapshot).callee_event(now, call.serial, word);
+            entry.updated(now, self.wall, &self.snapshot).callee_event(now, call.serial, event);
             self.conns.touch(call.conn);
         }
     }
@@ -263,8 +269,8 @@ impl Worker {
     /// Forwards as much of a finished client's request body as the callee accepts, and keeps the
     /// rest.
     pub(super) fn forward_remainder(&mut self, call: CallId, mut remainder: Box<Remainder>) {
-        while let Some(word) = remainder.next() {
-            self.send_to_callee(remainder.place(), call, word);
+        while let Some(event) = remainder.next() {
+            self.send_to_callee(remainder.place(), call, event);
         }
         if remainder.is_over() {
             self.loads.end(remainder.place());

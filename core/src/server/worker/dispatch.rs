@@ -19,8 +19,10 @@ impl Worker {
             Action::Begin(sought, token) => self.begin_call(sought, token),
             Action::Check(check) => self.check(conn, check),
             Action::LogLogin(notice) => self.actions.push_back(ToDriver::LogLogin(notice).send()),
-            Action::Ask(place, call, word) => self.send_to_callee(place, call, word),
-            Action::Answer(call, word) => self.send_to_caller(call, word),
+            Action::Ask(place, call, stream_event) => {
+                self.send_to_callee(place, call, stream_event)
+            }
+            Action::Answer(call, stream_event) => self.send_to_caller(call, stream_event),
             Action::Detach(call, rest) => self.forward_remainder(call, rest),
             Action::Leave(place) => self.loads.end(place),
             Action::Avoid(place) => self.loads.avoid(self.clock.now(), place),
@@ -103,9 +105,11 @@ impl Worker {
 
     pub(super) fn receive(&mut self, message: ToWorker) {
         match message {
-            ToWorker::CallerEvent { to, call, word } => self.caller_event(to, call, word, true),
-            ToWorker::RelayedRequest { to, call, word } => self.caller_event(to, call, word, false),
-            ToWorker::CalleeEvent { call, word } => self.callee_event(call, word),
+            ToWorker::CallerEvent { to, call, event } => self.caller_event(to, call, event, true),
+            ToWorker::RelayedRequest { to, call, event } => {
+                self.caller_event(to, call, event, false)
+            }
+            ToWorker::CalleeEvent { call, event } => self.callee_event(call, event),
             ToWorker::Accepting(conn, info) => self.accepting = Some((conn, info)),
             ToWorker::Routes(routes) => self.routes = routes,
             ToWorker::OfferShortcut { tunnel, first, wanted } => {

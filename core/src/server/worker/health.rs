@@ -11,7 +11,7 @@ use crate::basics::time::Instant;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::resume::record::Readers;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::routing::{
     EarlyEnds, Ejection, Failure, Outliers, Place, Protocol, Purpose, Rank, RouteKey, Routes,
     Upstream, Verdict,
@@ -167,27 +167,27 @@ impl Health {
 
     /// Observes a stream event from the callee of `call`.
     #[inline]
-    pub(super) fn observe_callee(&mut self, now: Instant, call: CallId, word: &Word) {
-        if !self.is_idle() && !matches!(word, Word::Credit(_)) {
-            self.on_callee_event(now, (call.conn, call.serial), word);
+    pub(super) fn observe_callee(&mut self, now: Instant, call: CallId, event: &StreamEvent) {
+        if !self.is_idle() && !matches!(event, StreamEvent::Credit(_)) {
+            self.on_callee_event(now, (call.conn, call.serial), event);
         }
     }
 
     /// Observes a stream event from the caller of `call`.
-    pub(super) fn observe_caller(&mut self, now: Instant, call: CallId, word: &Word) {
+    pub(super) fn observe_caller(&mut self, now: Instant, call: CallId, event: &StreamEvent) {
         let key = (call.conn, call.serial);
-        if matches!(word, Word::Reset(_) | Word::Data { .. })
+        if matches!(event, StreamEvent::Reset(_) | StreamEvent::Data { .. })
             && let Some(attempt) = self.attempts.get_mut(&key)
         {
-            if matches!(word, Word::Data { .. }) {
+            if matches!(event, StreamEvent::Data { .. }) {
                 // Restart the response timer, so that upload time does not count as latency.
                 attempt.sent = now;
             }
-            let outcome = match (&mut attempt.readers, word) {
-                (Some(readers), Word::Data { bytes, .. }) => {
+            let outcome = match (&mut attempt.readers, event) {
+                (Some(readers), StreamEvent::Data { bytes, .. }) => {
                     attempt.stage.on_caller_records(readers.caller.scan(bytes))
                 }
-                _ => attempt.stage.on_caller_event(word, now.since(attempt.sent)),
+                _ => attempt.stage.on_caller_event(event, now.since(attempt.sent)),
             };
             if attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends) {
                 self.attempts.remove(&key);
@@ -195,22 +195,22 @@ impl Health {
         }
     }
 
-    fn on_callee_event(&mut self, now: Instant, key: Key, word: &Word) {
+    fn on_callee_event(&mut self, now: Instant, key: Key, event: &StreamEvent) {
         self.end_lasting(now);
         let Some(attempt) = self.attempts.get_mut(&key) else { return };
         let (before, endpoint) = (attempt.stage, &attempt.endpoint);
         let is_tcp = || endpoint.protocol == Protocol::Tcp;
         let expects_data = || self.early_ends.sends_data(endpoint);
-        let outcome = match (&mut attempt.readers, word) {
-            (Some(readers), Word::Data { bytes, .. }) => {
+        let outcome = match (&mut attempt.readers, event) {
+            (Some(readers), StreamEvent::Data { bytes, .. }) => {
                 attempt.stage.on_callee_records(readers.callee.scan(bytes), expects_data)
             }
-            _ => attempt.stage.on_callee_event(word, is_tcp, expects_data),
+            _ => attempt.stage.on_callee_event(event, is_tcp, expects_data),
         };
         if attempt.stage.is_connection() && attempt.stage != before {
             if before == Stage::Requested {
                 self.young.push_back((now + LASTING, key));
-                if let Word::Response { head, .. } = word {
+                if let StreamEvent::Response { head, .. } = event {
                     attempt.readers = Grant::read(&head.fields).map(|_| Box::default());
                 }
             } else {

@@ -13,7 +13,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Wire};
 use crate::interface::note::{Note, Why};
-use crate::protocols::rpc::{self, Reset, Word};
+use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
 use crate::server::message::{CallId, ToNode};
 use crate::server::tally::LinkState;
@@ -171,18 +171,23 @@ impl Worker {
     }
 
     /// Sends a caller's stream event to another node, dialing a link if a new call needs one.
-    pub(super) fn send_over_link(&mut self, instance: InstanceId, call: CallId, word: Word) {
-        let begins = matches!(word, Word::Request { .. });
+    pub(super) fn send_over_link(
+        &mut self,
+        instance: InstanceId,
+        call: CallId,
+        event: StreamEvent,
+    ) {
+        let begins = matches!(event, StreamEvent::Request { .. });
         let link =
             if begins { self.link_with_room(instance) } else { self.link_of(instance, call) };
         match link {
             Some(conn) => {
                 let now = self.clock.now();
-                self.with_link(conn, |link| link.caller_event(now, call, word));
+                self.with_link(conn, |link| link.caller_event(now, call, event));
             }
             None if begins => {
                 let reset = Reset { reason: Reason::UpstreamLost, started: false };
-                self.send_to_caller(call, Word::Reset(reset));
+                self.send_to_caller(call, StreamEvent::Reset(reset));
             }
             // Drop the event: the link that carried this call has closed, and a reset is already on
             // its way to the caller.

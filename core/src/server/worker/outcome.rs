@@ -3,7 +3,7 @@
 use crate::basics::reason::Reason;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::resume::record::Summary;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::postgres;
 use crate::routing::Verdict;
 use bytes::BytesMut;
@@ -42,32 +42,37 @@ impl Stage {
     /// known to send data on TCP connections.
     pub(super) fn on_callee_event(
         &mut self,
-        word: &Word,
+        event: &StreamEvent,
         is_tcp: impl FnOnce() -> bool,
         expects_data: impl FnOnce() -> bool,
     ) -> Outcome {
-        let is_end = matches!(word, Word::Data { end: true, .. } | Word::Trailers(_));
-        match (*self, word) {
-            (Self::Requested, Word::Response { head, end }) => self.on_response(head, *end, is_tcp),
-            (Self::Requested, Word::Reset(reset)) => {
+        let is_end =
+            matches!(event, StreamEvent::Data { end: true, .. } | StreamEvent::Trailers(_));
+        match (*self, event) {
+            (Self::Requested, StreamEvent::Response { head, end }) => {
+                self.on_response(head, *end, is_tcp)
+            }
+            (Self::Requested, StreamEvent::Reset(reset)) => {
                 (Some(verdict_of_reset(reset.reason)), Some(End::Other))
             }
-            (_, Word::Reset(reset)) if ROUTE_ERRORS.contains(&reset.reason) => {
+            (_, StreamEvent::Reset(reset)) if ROUTE_ERRORS.contains(&reset.reason) => {
                 self.end(Verdict::Unknown, End::Other)
             }
-            (_, Word::Reset(reset)) if reset.reason == Reason::ServiceReset => {
+            (_, StreamEvent::Reset(reset)) if reset.reason == Reason::ServiceReset => {
                 self.end(Verdict::Failure, End::Early)
             }
             // `ConnectionLost` can mean a lost route, an aborted body, or a service's reset that a
             // node of version 0.1.2 has relayed. It limits the target, but must not eject it.
-            (_, Word::Reset(_)) => self.end(Verdict::Unknown, End::Early),
+            (_, StreamEvent::Reset(_)) => self.end(Verdict::Unknown, End::Early),
             // PostgreSQL has declined TLS. Only the caller knows whether the session can continue.
-            (Self::Accepted { .. }, Word::Data { bytes, end: false })
+            (Self::Accepted { .. }, StreamEvent::Data { bytes, end: false })
                 if **bytes == *postgres::DECLINE =>
             {
                 (None, None)
             }
-            (Self::Accepted { client_ended }, Word::Data { bytes, .. }) if !bytes.is_empty() => {
+            (Self::Accepted { client_ended }, StreamEvent::Data { bytes, .. })
+                if !bytes.is_empty() =>
+            {
                 *self = Self::Established;
                 let end = client_ended.then_some(End::Normal).or(is_end.then_some(End::Early));
                 (Some(Verdict::Success), end)
@@ -88,25 +93,25 @@ impl Stage {
     }
 
     /// Handles an event from the caller, which has `waited` since it last sent request data.
-    pub(super) fn on_caller_event(&mut self, word: &Word, waited: Duration) -> Outcome {
-        match (*self, word) {
+    pub(super) fn on_caller_event(&mut self, event: &StreamEvent, waited: Duration) -> Outcome {
+        match (*self, event) {
             // If clients are less patient than all timeouts, only their cancellations show that a
             // service hangs.
-            (Self::Requested, Word::Reset(reset))
+            (Self::Requested, StreamEvent::Reset(reset))
                 if reset.reason == Reason::UpstreamTimeout || waited >= PATIENCE_MIN =>
             {
                 self.end(Verdict::Failure, End::Other)
             }
-            (_, Word::Reset(reset))
+            (_, StreamEvent::Reset(reset))
                 if self.is_connection() && reset.reason == Reason::BadResponse =>
             {
                 ((*self != Self::Established).then_some(Verdict::Failure), Some(End::Early))
             }
-            (Self::Established, Word::Reset(_) | Word::Data { end: true, .. }) => {
+            (Self::Established, StreamEvent::Reset(_) | StreamEvent::Data { end: true, .. }) => {
                 (None, Some(End::Normal))
             }
-            (_, Word::Reset(_)) => self.end(Verdict::Unknown, End::Other),
-            (Self::Accepted { .. }, Word::Data { end: true, .. }) => {
+            (_, StreamEvent::Reset(_)) => self.end(Verdict::Unknown, End::Other),
+            (Self::Accepted { .. }, StreamEvent::Data { end: true, .. }) => {
                 *self = Self::Accepted { client_ended: true };
                 (None, None)
             }
@@ -123,11 +128,11 @@ impl Stage {
     ) -> Outcome {
         // Two bytes are enough to tell data from PostgreSQL's one-byte answer.
         let bytes = summary.first.into_iter().cycle().take(summary.payload.min(2)).collect();
-        let data = Word::Data { bytes, end: summary.fin };
+        let data = StreamEvent::Data { bytes, end: summary.fin };
         match self.on_callee_event(&data, || true, expects_data) {
             (None, None) if summary.reset => {
                 let reset = Reset { reason: Reason::ServiceReset, started: true };
-                self.on_callee_event(&Word::Reset(reset), || true, || true)
+                self.on_callee_event(&StreamEvent::Reset(reset), || true, || true)
             }
             (verdict, end) => (verdict, end.or(summary.reset.then_some(End::Early))),
         }
@@ -136,12 +141,12 @@ impl Stage {
     /// Handles records from the forwarder of a resumable connection likewise.
     #[cold]
     pub(super) fn on_caller_records(&mut self, summary: Summary) -> Outcome {
-        let word = if summary.reset {
-            Word::Reset(Reset { reason: Reason::Canceled, started: true })
+        let event = if summary.reset {
+            StreamEvent::Reset(Reset { reason: Reason::Canceled, started: true })
         } else {
-            Word::Data { bytes: BytesMut::new(), end: summary.fin }
+            StreamEvent::Data { bytes: BytesMut::new(), end: summary.fin }
         };
-        self.on_caller_event(&word, Duration::ZERO)
+        self.on_caller_event(&event, Duration::ZERO)
     }
 
     /// Ends the observation. `verdict` applies unless the attempt already has one.

@@ -10,7 +10,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::routing::{self, Place, RouteKey};
 use crate::server::message::{CallId, PendingCall};
 use core::time::Duration;
@@ -62,15 +62,15 @@ impl Worker {
         self.pings.open.insert(call.serial, Ping { call, endpoint, place, due });
         // The target `*` crashes Node.js services that pass it to a URL parser.
         let head = RequestHead::new(Method::OPTIONS, b"/", fields);
-        self.send_to_callee(place, call, Word::Request { head, end: true });
+        self.send_to_callee(place, call, StreamEvent::Request { head, end: true });
     }
 
     /// Handles a stream event from the target of a ping.
-    pub(super) fn ping_event(&mut self, call: CallId, word: &Word) {
-        if let Word::Reset(reset) = word {
+    pub(super) fn ping_event(&mut self, call: CallId, event: &StreamEvent) {
+        if let StreamEvent::Reset(reset) = event {
             // A service that accepts only gRPC rejects the ping in this way.
             self.finish_ping(call.serial, reset.reason == Reason::BadResponse);
-        } else if matches!(word, Word::Response { .. }) {
+        } else if matches!(event, StreamEvent::Response { .. }) {
             self.finish_ping(call.serial, true);
         }
     }
@@ -90,7 +90,7 @@ impl Worker {
         self.health.record_ping(self.clock.now(), &endpoint, place, responded);
         // The target ignores the reset if the call has already ended.
         let reset = Reset { reason: Reason::Canceled, started: true };
-        self.send_to_callee(place, call, Word::Reset(reset));
+        self.send_to_callee(place, call, StreamEvent::Reset(reset));
     }
 }
 

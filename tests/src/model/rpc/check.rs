@@ -3,7 +3,7 @@
 
 use super::{Call, Item, Model};
 use pico_core::head::ResponseHead;
-use pico_core::rpc::{Action, Reset, Word};
+use pico_core::rpc::{Action, Reset, StreamEvent};
 use pico_core::{Instant, Reason};
 
 impl Model {
@@ -26,10 +26,10 @@ impl Model {
                     items.into_iter().chain(end.then_some(Item::End)),
                 );
             }
-            Action::Said { stream, tag, word } => {
+            Action::Said { stream, tag, word: event } => {
                 let call = self.calls.get(&stream.0).expect("a stream event for an unknown call");
                 assert_eq!(tag, call.tags[side], "call {} has the wrong tag", stream.0);
-                self.on_event(side, now, stream.0, word);
+                self.on_event(side, now, stream.0, event);
             }
             Action::RoundTrip(_) => self.sides[side].round_trips += 1,
             Action::Nodes(_)
@@ -64,25 +64,25 @@ impl Model {
         }
     }
 
-    fn on_event(&mut self, side: usize, now: Instant, id: u64, word: Word) {
+    fn on_event(&mut self, side: usize, now: Instant, id: u64, event: StreamEvent) {
         let end = |end: bool| end.then_some(Item::End);
-        match word {
-            Word::Request { .. } => panic!("a request in the middle of call {id}"),
-            Word::Response { head, end: last } => {
+        match event {
+            StreamEvent::Request { .. } => panic!("a request in the middle of call {id}"),
+            StreamEvent::Response { head, end: last } => {
                 self.check_delivery(side, id, [response(head)].into_iter().chain(end(last)));
             }
-            Word::Data { bytes, end: last } => {
+            StreamEvent::Data { bytes, end: last } => {
                 assert!(last || !bytes.is_empty(), "an empty chunk of data");
                 let line = &mut self.call(id).lines[1 - side];
                 line.received += bytes.len();
                 let bytes = bytes.into_iter().map(Item::Byte);
                 self.check_delivery(side, id, bytes.chain(end(last)));
             }
-            Word::Trailers(fields) => {
+            StreamEvent::Trailers(fields) => {
                 self.check_delivery(side, id, [Item::Trailers(fields), Item::End].into_iter());
             }
-            Word::Credit(count) => self.credit(side, id, count),
-            Word::Reset(reset) => self.was_reset(side, now, id, reset),
+            StreamEvent::Credit(count) => self.credit(side, id, count),
+            StreamEvent::Reset(reset) => self.was_reset(side, now, id, reset),
         }
     }
 

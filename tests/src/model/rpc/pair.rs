@@ -9,7 +9,7 @@ use core::time::Duration;
 use http::{Method, StatusCode};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::id::StreamId;
-use pico_core::rpc::{self, Action, Identity, Input, Reset, Role, Word};
+use pico_core::rpc::{self, Action, Identity, Input, Reset, Role, StreamEvent};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Reason, Seed, tunnel};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -198,8 +198,8 @@ impl<E: End> Pair<E> {
         self.check_actions(side);
     }
 
-    fn word(&mut self, side: usize, id: u64, word: Word) {
-        self.say(side, Input::Say { stream: StreamId(id), word });
+    fn stream_event(&mut self, side: usize, id: u64, event: StreamEvent) {
+        self.say(side, Input::Say { stream: StreamId(id), word: event });
     }
 
     /// Polls the machine of `side` and checks its actions against the model.
@@ -234,7 +234,7 @@ impl<E: End> Pair<E> {
         if self.next(side, id) == Next::Head {
             let refusal = (head.fields.len() > FIELDS_MAX).then_some(Reason::BadResponse);
             self.model.respond(side, id, (head, end), refusal);
-            self.word(side, id, Word::Response { head: head.clone(), end });
+            self.stream_event(side, id, StreamEvent::Response { head: head.clone(), end });
         }
     }
 
@@ -249,7 +249,11 @@ impl<E: End> Pair<E> {
         let bytes = keyed(id * 2 + side as u64, call.spent(side) as u64, count);
         if end || count > 0 {
             self.model.data(side, id, &bytes, end);
-            self.word(side, id, Word::Data { bytes: BytesMut::from(&bytes[..]), end });
+            self.stream_event(
+                side,
+                id,
+                StreamEvent::Data { bytes: BytesMut::from(&bytes[..]), end },
+            );
         }
     }
 
@@ -260,7 +264,7 @@ impl<E: End> Pair<E> {
             let reason = if ours { Reason::HeadTooLarge } else { Reason::BadResponse };
             let refusal = (fields.len() > FIELDS_MAX).then_some(reason);
             self.model.trailers(side, id, &fields, refusal);
-            self.word(side, id, Word::Trailers(fields));
+            self.stream_event(side, id, StreamEvent::Trailers(fields));
         }
     }
 
@@ -268,7 +272,7 @@ impl<E: End> Pair<E> {
     pub fn reset(&mut self, side: usize, id: u64, reset: Reset) {
         if self.model.open_calls(side).contains(&id) {
             self.model.reset(side, id, reset);
-            self.word(side, id, Word::Reset(reset));
+            self.stream_event(side, id, StreamEvent::Reset(reset));
         }
     }
 
@@ -278,7 +282,7 @@ impl<E: End> Pair<E> {
         let count = call.untaken(side).min(most);
         if count > 0 {
             self.model.take(side, id, count);
-            self.word(side, id, Word::Credit(count));
+            self.stream_event(side, id, StreamEvent::Credit(count));
         }
     }
 

@@ -8,7 +8,7 @@ use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 
 struct Held {
     rig: Rig,
@@ -29,14 +29,18 @@ impl Held {
         let service = rig.dialed(SERVICE);
         rig.connect(service);
         node.pump(&mut rig);
-        let Some((_, Word::Response { head, .. })) = node.said.pop() else { panic!() };
+        let Some((_, StreamEvent::Response { head, .. })) = node.said.pop() else { panic!() };
         let grant = str::from_utf8(head.fields.get("x-pico-resume").unwrap()).unwrap();
         node.say(&mut rig, call, data(b"\x03\0\0\0\0", false));
         Self { rig, node, call, service, ticket: grant.strip_suffix(".300000").unwrap().into() }
     }
 
     fn interrupt(&mut self, reason: Reason) {
-        self.node.say(&mut self.rig, self.call, Word::Reset(Reset { reason, started: true }));
+        self.node.say(
+            &mut self.rig,
+            self.call,
+            StreamEvent::Reset(Reset { reason, started: true }),
+        );
     }
 
     /// Returns the agent's answer to an attempt.

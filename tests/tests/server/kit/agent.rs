@@ -7,7 +7,7 @@ use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Host as _, Port};
 use pico_core::http1::client;
 use pico_core::id::{InstanceId, StreamId};
-use pico_core::rpc::{self, Reset, Word};
+use pico_core::rpc::{self, Reset, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason, Seed, tunnel, ws};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ pub struct Agent {
     pub tunnel: tunnel::Machine<u64>,
     /// The calls that the agent has received, oldest first.
     pub called: VecDeque<(StreamId, RequestHead)>,
-    pub said: Vec<(StreamId, Word)>,
+    pub said: Vec<(StreamId, StreamEvent)>,
     /// The shortcut offers received: a node's instance ID, and whether the agent should open or
     /// close a direct tunnel to that node.
     pub offers: Vec<(InstanceId, bool)>,
@@ -113,8 +113,8 @@ impl Agent {
                 tunnel::Action::Rpc(rpc::Action::Opened { stream, head, .. }) => {
                     self.called.push_back((stream, head));
                 }
-                tunnel::Action::Rpc(rpc::Action::Said { stream, word, .. }) => {
-                    self.said.push((stream, word));
+                tunnel::Action::Rpc(rpc::Action::Said { stream, word: event, .. }) => {
+                    self.said.push((stream, event));
                 }
                 tunnel::Action::Rpc(rpc::Action::PeerDrains) => self.peer_drains = true,
                 tunnel::Action::Rpc(rpc::Action::Shortcut(first, wanted)) => {
@@ -145,8 +145,8 @@ impl Agent {
         self.pump(rig);
     }
 
-    pub fn say(&mut self, rig: &mut Rig, stream: StreamId, word: Word) {
-        self.tell(rig, rpc::Input::Say { stream, word });
+    pub fn say(&mut self, rig: &mut Rig, stream: StreamId, event: StreamEvent) {
+        self.tell(rig, rpc::Input::Say { stream, word: event });
     }
 
     /// Sends the head of a 200 response to a call.
@@ -156,7 +156,7 @@ impl Agent {
             list.push(name.as_bytes(), value.as_bytes());
         }
         let head = ResponseHead::new(StatusCode::OK, b"OK", list);
-        self.say(rig, stream, Word::Response { head, end });
+        self.say(rig, stream, StreamEvent::Response { head, end });
     }
 
     /// Sends an interim response to a call.
@@ -168,7 +168,7 @@ impl Agent {
         fields: &[(&str, &str)],
     ) {
         let head = ResponseHead::new(StatusCode::from_u16(status).unwrap(), b"", list(fields));
-        self.say(rig, stream, Word::Response { head, end: false });
+        self.say(rig, stream, StreamEvent::Response { head, end: false });
     }
 
     /// Sends a request to the node under test. This is valid only on a link.
@@ -181,17 +181,17 @@ impl Agent {
 
     pub fn reset(&mut self, rig: &mut Rig, stream: StreamId, started: bool) {
         let reason = Reason::UpstreamLost;
-        self.say(rig, stream, Word::Reset(Reset { reason, started }));
+        self.say(rig, stream, StreamEvent::Reset(Reset { reason, started }));
     }
 
     /// Returns the events that a stream received since the previous call, including flow-control
     /// credit.
-    pub fn heard(&mut self, rig: &mut Rig, stream: StreamId) -> Vec<Word> {
+    pub fn heard(&mut self, rig: &mut Rig, stream: StreamId) -> Vec<StreamEvent> {
         self.pump(rig);
         let said = std::mem::take(&mut self.said);
         let (mine, rest): (Vec<_>, Vec<_>) = said.into_iter().partition(|(s, _)| *s == stream);
         self.said = rest;
-        mine.into_iter().map(|(_, word)| word).collect()
+        mine.into_iter().map(|(_, event)| event).collect()
     }
 }
 

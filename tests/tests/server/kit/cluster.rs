@@ -7,7 +7,7 @@ use pico_core::id::{InstanceId, StreamId, WorkerId};
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::{Message, Worker};
 use pico_core::routing::{Change, Peer, PeerHealth, Peers, Place, Upstream};
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -281,9 +281,9 @@ impl Cluster {
         self.agents[agent].1.called.is_empty()
     }
 
-    pub fn say(&mut self, agent: usize, stream: StreamId, word: Word) {
+    pub fn say(&mut self, agent: usize, stream: StreamId, event: StreamEvent) {
         let (node, agent) = &mut self.agents[agent];
-        agent.say(&mut self.nodes[*node], stream, word);
+        agent.say(&mut self.nodes[*node], stream, event);
         self.settle();
     }
 
@@ -299,7 +299,7 @@ impl Cluster {
         self.settle();
     }
 
-    pub fn heard(&mut self, agent: usize, stream: StreamId) -> Vec<Word> {
+    pub fn heard(&mut self, agent: usize, stream: StreamId) -> Vec<StreamEvent> {
         self.settle();
         let (node, agent) = &mut self.agents[agent];
         agent.heard(&mut self.nodes[*node], stream)

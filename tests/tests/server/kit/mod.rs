@@ -6,8 +6,8 @@
 
 mod agent;
 mod cluster;
+pub mod stream_events;
 mod uploader;
-pub mod words;
 
 pub use agent::Agent;
 pub use cluster::{Cluster, instance_id};
@@ -28,7 +28,7 @@ use pico_core::node::{
     ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, Worker,
 };
 use pico_core::note::Note;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Reason, Seed, Wall};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -479,8 +479,8 @@ impl Rig {
     }
 }
 
-pub fn data(bytes: &[u8], end: bool) -> Word {
-    Word::Data { bytes: BytesMut::from(bytes), end }
+pub fn data(bytes: &[u8], end: bool) -> StreamEvent {
+    StreamEvent::Data { bytes: BytesMut::from(bytes), end }
 }
 
 /// Returns the gossip settings of a node in a cluster without keys.

@@ -1,6 +1,6 @@
 //! A client that sends one POST over HTTP/1 or HTTP/2, and obeys flow control.
 
-use super::words::fields;
+use super::stream_events::fields;
 use super::{At, Cluster};
 use http::Method;
 use pico_core::head::RequestHead;

@@ -2,11 +2,11 @@
 
 use super::kit::{Call, DEV, NAVIGATE, Response, World, ann, user};
 use crate::server::kit::data;
-use crate::server::kit::words::fields;
+use crate::server::kit::stream_events::fields;
 use http::StatusCode;
 use pico_core::head::ResponseHead;
 use pico_core::host::Port;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 
 const GET: &str = "GET https://dev.example.com/page?a";
 
@@ -14,7 +14,7 @@ const GET: &str = "GET https://dev.example.com/page?a";
 fn refuse(world: &mut World, call: &Call, status: u16) -> Response {
     let list = fields(&[("x-pico-login", "v=1&group=dev%20ops"), ("content-length", "2")]);
     let head = ResponseHead::new(StatusCode::from_u16(status).unwrap(), b"", list);
-    world.cluster.say(call.agent, call.stream, Word::Response { head, end: false });
+    world.cluster.say(call.agent, call.stream, StreamEvent::Response { head, end: false });
     world.cluster.say(call.agent, call.stream, data(b"{}", true));
     let response = world.read(call.conn, DEV);
     assert!(response.all("x-pico-login").is_empty());
@@ -77,7 +77,7 @@ fn unmarked_401_of_a_service_passes() {
     let call = world.call(GET, NAVIGATE);
     let list = fields(&[("www-authenticate", "Basic"), ("content-length", "0")]);
     let head = ResponseHead::new(StatusCode::UNAUTHORIZED, b"", list);
-    world.cluster.say(call.agent, call.stream, Word::Response { head, end: true });
+    world.cluster.say(call.agent, call.stream, StreamEvent::Response { head, end: true });
     assert_eq!(world.read(call.conn, DEV).all("www-authenticate"), ["Basic"]);
 }
 

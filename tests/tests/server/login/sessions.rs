@@ -13,7 +13,7 @@ use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::server::ToNode;
 use pico_core::routing::Hosts;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -267,7 +267,7 @@ fn http2_streams_find_the_session_among_split_cookies_and_end_separately() {
     assert_eq!(world.cluster.nodes[0].calls(), 1);
     let resets = calls.map(|call| {
         let heard = world.cluster.heard(call.agent, call.stream);
-        heard.iter().any(|word| matches!(word, Word::Reset(_)))
+        heard.iter().any(|event| matches!(event, StreamEvent::Reset(_)))
     });
     assert_eq!(resets, [true, false]);
     world.pass(100);

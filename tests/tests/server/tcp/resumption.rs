@@ -9,7 +9,7 @@ use pico_core::internal::server::ToNode;
 use pico_core::node::Message;
 use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::time::Duration;
@@ -29,10 +29,10 @@ fn attempt() -> String {
     with_header(WEBSOCKET, &format!("x-pico-resume: {TICKET}")).replace("/a ", "/a/resume ")
 }
 
-fn granted() -> Word {
-    let Word::Response { mut head, end } = switched() else { panic!() };
+fn granted() -> StreamEvent {
+    let StreamEvent::Response { mut head, end } = switched() else { panic!() };
     head.fields.push(b"x-pico-resume", TICKET.as_bytes());
-    Word::Response { head, end }
+    StreamEvent::Response { head, end }
 }
 
 /// Establishes a connection from a client of node 0 to an agent of node 1.
@@ -47,8 +47,8 @@ fn across() -> (Cluster, At, StreamId) {
     (c, client.1, stream)
 }
 
-fn reset_reason(words: &[Word]) -> Option<Reason> {
-    if let Word::Reset(reset) = words.last()? { Some(reset.reason) } else { None }
+fn reset_reason(events: &[StreamEvent]) -> Option<Reason> {
+    if let StreamEvent::Reset(reset) = events.last()? { Some(reset.reason) } else { None }
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn an_attempt_reaches_only_the_listener_that_issued_its_ticket() {
         let (_, client) = c.ask(0, 0, &attempt());
         let (stream, head) = c.called(0);
         assert_eq!(head.fields.get("x-pico-resume"), Some(TICKET.as_bytes()));
-        c.say(0, stream, Word::Reset(Reset { reason: Reason::NotFound, started: false }));
+        c.say(0, stream, StreamEvent::Reset(Reset { reason: Reason::NotFound, started: false }));
         assert_eq!(refusal(&mut c.nodes[0], client), "404 not_found");
     }
     c.kill(2);

@@ -6,7 +6,7 @@ use pico_core::Reason;
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::id::StreamId;
-use pico_core::rpc::{Reset, Word};
+use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
 use std::time::Duration;
 
@@ -25,10 +25,10 @@ fn flow(rig: &mut Rig) -> At {
     client
 }
 
-fn accepted() -> Word {
+fn accepted() -> StreamEvent {
     let mut fields = Fields::new();
     fields.push(b"upgrade", b"pico-udp");
-    Word::Response {
+    StreamEvent::Response {
         head: ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"", fields),
         end: false,
     }
@@ -74,7 +74,7 @@ fn flows_do_not_delay_the_drain_of_either_node() {
         (0..=Settings::default().drain_delay.as_secs())
             .for_each(|_| c.pass(Duration::from_secs(1)));
         assert!(c.nodes[0].closed.contains(&client), "{node}");
-        assert!(matches!(c.heard(0, stream).last(), Some(Word::Reset(_))), "{node}");
+        assert!(matches!(c.heard(0, stream).last(), Some(StreamEvent::Reset(_))), "{node}");
     }
 }
 
@@ -99,7 +99,7 @@ fn datagrams_are_sent_again_only_if_no_service_has_received_them() {
         }
         agents.sort_by_key(|it| it.called.is_empty());
         let (stream, _) = agents[0].called(&mut rig);
-        agents[0].say(&mut rig, stream, Word::Reset(Reset { reason, started }));
+        agents[0].say(&mut rig, stream, StreamEvent::Reset(Reset { reason, started }));
         agents[1].pump(&mut rig);
         let has_datagram = agents[1].said.iter().any(|it| it.1 == data(b"\0\x02hi", false));
         assert_eq!(has_datagram, !started);

@@ -22,9 +22,8 @@ use std::sync::mpsc::Sender;
 use std::time::Duration;
 
 /// A control message for [`Load`].
-#[doc(alias("command", "message"))]
 #[derive(Clone, Copy, Debug)]
-pub enum Word {
+pub enum Control {
     /// Starts the benchmark.
     Start,
     /// Stops sending requests, and finishes once the outstanding responses have arrived.
@@ -122,7 +121,8 @@ pub struct Asked {
 }
 
 impl Load {
-    /// Creates a load generator that waits for [`Word::Start`] and sends its counters to `reports`.
+    /// Creates a load generator that waits for [`Control::Start`] and sends its counters to
+    /// `reports`.
     pub fn new(share: Share, reports: Sender<Report>) -> Self {
         let limits = Limits {
             response_timeout: share.plan.timeout,
@@ -407,7 +407,7 @@ impl App for Load {
     type Machine = Client;
     type Own = BTreeMap<StreamId, Asked>;
     type Key = ();
-    type Letter = Word;
+    type Letter = Control;
 
     fn io(&self) -> &Io<Self> {
         &self.io
@@ -417,13 +417,13 @@ impl App for Load {
         &mut self.io
     }
 
-    fn react(&mut self, input: Input<Word>) {
+    fn react(&mut self, input: Input<Control>) {
         if self.stage == Stage::Done {
             return;
         }
-        if let Input::Letter(Word::Start) = input {
+        if let Input::Letter(Control::Start) = input {
             self.start();
-        } else if let Input::Letter(Word::Stop) = input {
+        } else if let Input::Letter(Control::Stop) = input {
             self.stop();
         } else if let Input::Connected { conn, .. } = input {
             if self.share.plan.wire() == Wire::Plain {

@@ -8,7 +8,7 @@ mod tally;
 mod tls_errors;
 
 use clap::{ArgMatches, Command};
-pub use load::{Late, Load, Report, Share, Word};
+pub use load::{Control, Late, Load, Report, Share};
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_io::config::Refusal;
@@ -26,6 +26,9 @@ use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
 pub use tally::Tally;
+
+#[doc(hidden)]
+pub use crate::compat::aliases::Word;
 
 /// Defines `pico bench` and its subcommands.
 pub(crate) fn command() -> Command {
@@ -70,9 +73,9 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     drop(sender);
     let theirs = Arc::clone(&plan);
     let gathering = spawn("pico-report", move || report::gather(&reports, clock, &theirs))?;
-    post.send_to_workers(Word::Start);
+    post.send_to_workers(Control::Start);
     P::block_on(async {
-        let stop = (P::signals()?, || post.send_to_workers(Word::Stop));
+        let stop = (P::signals()?, || post.send_to_workers(Control::Stop));
         process::run_until_shutdown::<P>(vec![threads.ended()], Some(stop)).await
     })
     .flatten()?;

@@ -8,7 +8,7 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::server::Request;
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::proxy::answer::{self, Reply};
 use crate::proxy::call;
 use crate::server::admin::{Intake, Next};
@@ -68,13 +68,13 @@ impl Exchange {
     }
 
     /// Passes a part of the body to the intake. Returns `false` if the request has no intake.
-    pub(super) fn feed_intake(&mut self, client: &mut Client, word: &Word) -> bool {
+    pub(super) fn feed_intake(&mut self, client: &mut Client, event: &StreamEvent) -> bool {
         let Some(Suspended::Intake(intake) | Suspended::Own(OwnRequest::Api(intake))) =
             self.request.suspended.as_deref_mut()
         else {
             return false;
         };
-        let next = if let Word::Data { bytes, end } = word {
+        let next = if let StreamEvent::Data { bytes, end } = event {
             intake.on_data(bytes, *end)
         } else {
             intake.on_data(&[], true)
@@ -108,9 +108,9 @@ impl Exchange {
                 client.actions.push_back(Action::Check(check));
             }
             Next::Read(interim, credit) => {
-                let interim = interim.map(|head| Word::Response { head, end: false });
-                let words = interim.into_iter().chain([Word::Credit(credit)]);
-                client.call_actions.extend(words.map(call::Action::ToCaller));
+                let interim = interim.map(|head| StreamEvent::Response { head, end: false });
+                let events = interim.into_iter().chain([StreamEvent::Credit(credit)]);
+                client.call_actions.extend(events.map(call::Action::ToCaller));
             }
             Next::Reply(reply) => self.answer(client, reply, None),
             Next::Ready => self.refuse(client, Reason::NotFound),

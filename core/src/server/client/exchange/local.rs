@@ -7,7 +7,7 @@ use crate::basics::reason::Reason;
 use crate::interface::note::Note;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::rules;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::answer::{self, Reply};
 use crate::proxy::call::{self, Response};
 use crate::proxy::error_page;
@@ -103,7 +103,7 @@ impl Exchange {
         let Some(call) = &mut self.request.call else { return };
         call.cancel(Reason::Canceled, &mut client.call_actions);
         if call.response() > Response::Interim {
-            let cut = Word::Reset(Reset { reason, started: true });
+            let cut = StreamEvent::Reset(Reset { reason, started: true });
             return client.call_actions.push_back(call::Action::ToCaller(cut));
         }
         self.send_error(client, (reason, why), None);
@@ -124,9 +124,9 @@ impl Exchange {
         let Some(call) = &mut self.request.call else { return };
         call.on_local_response(client.clock.now(), head.status, bytes.len(), reason);
         let end = bytes.is_empty();
-        let body = (!end).then_some(Word::Data { bytes, end: true });
-        let words = [Some(Word::Response { head, end }), body];
-        client.call_actions.extend(words.into_iter().flatten().map(call::Action::ToCaller));
+        let body = (!end).then_some(StreamEvent::Data { bytes, end: true });
+        let events = [Some(StreamEvent::Response { head, end }), body];
+        client.call_actions.extend(events.into_iter().flatten().map(call::Action::ToCaller));
     }
 
     /// Sends an error response. `hint` is an additional header.

@@ -9,7 +9,7 @@ use crate::basics::reason::Reason;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
 use crate::protocols::http2;
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::answer;
 use crate::proxy::call::{self, Placement, Response};
 use crate::routing::{Protocol, RouteKey};
@@ -84,15 +84,15 @@ impl Exchange {
 
     /// Returns the next stream event for the client. `Credit` allows more of the request body, and
     /// `Reset` aborts the response.
-    pub(in crate::server::client) fn poll(&mut self, client: &mut Client) -> Option<Word> {
+    pub(in crate::server::client) fn poll(&mut self, client: &mut Client) -> Option<StreamEvent> {
         while let Some(action) = next_action(&mut client.call_actions, false) {
             match action {
-                call::Action::ToCaller(Word::Reset(reset)) => return Some(self.cut(reset)),
-                call::Action::ToCaller(mut word) => {
-                    if let Word::Response { head, .. } = &mut word {
+                call::Action::ToCaller(StreamEvent::Reset(reset)) => return Some(self.cut(reset)),
+                call::Action::ToCaller(mut event) => {
+                    if let StreamEvent::Response { head, .. } = &mut event {
                         self.request.vary.apply(head);
                     }
-                    return Some(word);
+                    return Some(event);
                 }
                 call::Action::Refuse(reason) => self.refuse(client, reason),
                 call::Action::Route { endpoint, tried, head, end } => {
@@ -113,28 +113,36 @@ impl Exchange {
 
     /// Returns the event that ends an interrupted response. For gRPC this is a status trailer if
     /// possible, because gRPC clients treat a reset as a defect but can retry on a status.
-    fn cut(&mut self, reset: Reset) -> Word {
+    fn cut(&mut self, reset: Reset) -> StreamEvent {
         match &self.request.call {
             Some(call)
                 if core::mem::take(&mut self.request.can_end_with_status)
                     && call.response() < Response::Ended =>
             {
-                Word::Trailers(answer::grpc_status(reset.reason, &reset.reason, &call.record.id))
+                StreamEvent::Trailers(answer::grpc_status(
+                    reset.reason,
+                    &reset.reason,
+                    &call.record.id,
+                ))
             }
-            Some(_) | None => Word::Reset(reset),
+            Some(_) | None => StreamEvent::Reset(reset),
         }
     }
 
     /// Handles request body data or trailers from the client.
-    pub(in crate::server::client) fn caller_event(&mut self, client: &mut Client, mut word: Word) {
-        if self.request.suspended.is_some() && self.feed_intake(client, &word) {
+    pub(in crate::server::client) fn caller_event(
+        &mut self,
+        client: &mut Client,
+        mut event: StreamEvent,
+    ) {
+        if self.request.suspended.is_some() && self.feed_intake(client, &event) {
             return;
         }
-        if let Word::Trailers(fields) = &mut word {
+        if let StreamEvent::Trailers(fields) = &mut event {
             rules::strip_trailers(fields);
         }
         if let Some(call) = &mut self.request.call {
-            call.on_caller_event(client.clock.now(), word, &mut client.call_actions);
+            call.on_caller_event(client.clock.now(), event, &mut client.call_actions);
         }
     }
 
@@ -164,10 +172,10 @@ impl Exchange {
         &mut self,
         client: &mut Client,
         serial: u64,
-        mut word: Word,
+        mut event: StreamEvent,
         full: bool,
     ) {
-        if let Word::Response { head, .. } = &mut word
+        if let StreamEvent::Response { head, .. } = &mut event
             && serial == self.serial
             && (self.request.is_exempt_preflight && self.answer_preflight(client, head)
                 || client.admission.snapshot.login.is_some()
@@ -179,16 +187,16 @@ impl Exchange {
         let Some(call) = self.request.call.as_mut().filter(|_| serial == self.serial) else {
             return;
         };
-        if let Word::Response { head, .. } = &mut word {
+        if let StreamEvent::Response { head, .. } = &mut event {
             forward::response(head, &client.config);
             let fields = &head.fields;
             self.request.can_end_with_status = self.request.grpc
                 && http2::is_grpc(fields)
                 && fields.get("content-length").is_none();
-        } else if let Word::Trailers(fields) = &mut word {
+        } else if let StreamEvent::Trailers(fields) = &mut event {
             rules::strip_response_trailers(fields);
         }
-        call.on_callee_event(client.clock.now(), word, full, &mut client.call_actions);
+        call.on_callee_event(client.clock.now(), event, full, &mut client.call_actions);
     }
 
     /// Responds with only the status and the CORS headers of the service's final response. Returns

@@ -5,7 +5,7 @@ use super::admission::{Candidate, Form};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::resume::handshake::{Age, Request};
-use crate::protocols::rpc::Word;
+use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::call::{self, Origin, Transport};
 use crate::proxy::call::Record;
 use crate::routing::{EndpointId, Protocol, RouteKey};
@@ -59,15 +59,15 @@ impl Exchange {
         &mut self,
         client: &mut Client,
         serial: u64,
-        word: Word,
+        event: StreamEvent,
     ) {
         let Some(open) = self.request.call.as_mut().filter(|_| serial == self.serial) else {
             return;
         };
         let transport = if open.record.is_udp { Transport::Udp } else { Transport::Tcp };
-        match &word {
-            Word::Response { head, end: false } if call::is_response(transport, head) => {}
-            Word::Response { head, .. } if call::is_private_refusal(head) => {
+        match &event {
+            StreamEvent::Response { head, end: false } if call::is_response(transport, head) => {}
+            StreamEvent::Response { head, .. } if call::is_private_refusal(head) => {
                 let reason = if self.request.token.is_some() {
                     Reason::Forbidden
                 } else {
@@ -75,12 +75,15 @@ impl Exchange {
                 };
                 return self.refuse_with(client, reason, &PRIVATE);
             }
-            Word::Response { .. } | Word::Trailers(_) => {
+            StreamEvent::Response { .. } | StreamEvent::Trailers(_) => {
                 return self.refuse(client, Reason::BadResponse);
             }
-            Word::Request { .. } | Word::Data { .. } | Word::Credit(_) | Word::Reset(_) => {}
+            StreamEvent::Request { .. }
+            | StreamEvent::Data { .. }
+            | StreamEvent::Credit(_)
+            | StreamEvent::Reset(_) => {}
         }
-        open.on_callee_event(client.clock.now(), word, false, &mut client.call_actions);
+        open.on_callee_event(client.clock.now(), event, false, &mut client.call_actions);
     }
 
     /// Refuses the call with this serial number, because its endpoint serves the other protocol.

@@ -5,7 +5,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::head::RequestHead;
 use crate::protocols::resume::{ResumeReason, handshake::Request};
-use crate::protocols::rpc::{Reset, Word};
+use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::call::{is_request, private_refusal};
 use crate::protocols::tunnel::stage::Stage;
 use crate::routing::Routes;
@@ -22,37 +22,40 @@ impl AgentConnection {
         &mut self,
         now: Instant,
         call: CallId,
-        mut word: Word,
+        mut event: StreamEvent,
         waits: bool,
         routes: &Routes,
     ) {
         let now = self.clock.advance(now);
-        let replaces = matches!(&word, Word::Request { head, .. } if self.free_stream(now, head));
+        let replaces =
+            matches!(&event, StreamEvent::Request { head, .. } if self.free_stream(now, head));
         if let (Stage::Open(tunnel), Some(registration)) = (&self.stage, &mut self.registration) {
-            if matches!(word, Word::Request { .. }) && registration.record_call(now) {
+            if matches!(event, StreamEvent::Request { .. }) && registration.record_call(now) {
                 self.actions.push_back(Action::Silent);
                 return self.bounce(call, Reason::NotMine);
             }
-            if let Word::Request { head, .. } = &mut word
+            if let StreamEvent::Request { head, .. } = &mut event
                 && is_request(head)
                 && let Err(reason) = registration.admit_ticket(now, &mut head.fields)
             {
                 return self.bounce(call, reason);
             }
-            if let Word::Request { head, .. } = &mut word
+            if let StreamEvent::Request { head, .. } = &mut event
                 && is_request(head)
                 && !registration.admit_user(&mut head.fields)
             {
-                let refusal = Word::Response { head: private_refusal(), end: true };
+                let refusal = StreamEvent::Response { head: private_refusal(), end: true };
                 return self.actions.push_back(Action::Answer(call, refusal));
             }
             let others = || routes.upstreams(&registration.key).len() > 1;
-            let until = match (&word, registration.suspected) {
+            let until = match (&event, registration.suspected) {
                 // This tunnel may be dead, but the node that forwarded the call could not take that
                 // into account. Queue the call until the agent responds or the ping times out.
-                (Word::Request { .. }, Some(due)) if !waits && others() => Some(due.max(now)),
-                (Word::Request { .. }, Some(_)) if !tunnel.is_busy() => None,
-                (Word::Request { .. }, _) if registration.paused => None,
+                (StreamEvent::Request { .. }, Some(due)) if !waits && others() => {
+                    Some(due.max(now))
+                }
+                (StreamEvent::Request { .. }, Some(_)) if !tunnel.is_busy() => None,
+                (StreamEvent::Request { .. }, _) if registration.paused => None,
                 _ => (waits && (tunnel.is_busy() || self.streams.has_queued() && !replaces))
                     // Limit the time in the queue to half the response timeout, so that the wait
                     // for a free stream is always the shorter of the two.
@@ -61,16 +64,17 @@ impl AgentConnection {
                             .min(self.admission.config.limits.response_timeout / 2)
                     }),
             };
-            let mut word = Some(word);
+            let mut event = Some(event);
             if let Some(until) = until {
                 let most = tunnel.rpc().max_calls();
-                word = word.and_then(|word| self.streams.wait(call, word, until, most));
+                event = event.and_then(|event| self.streams.wait(call, event, until, most));
             }
-            if let Some(input) = word.and_then(|word| self.streams.caller_event(call, word, tunnel))
+            if let Some(input) =
+                event.and_then(|event| self.streams.caller_event(call, event, tunnel))
             {
                 self.stage.rpc(now, input);
             }
-        } else if matches!(word, Word::Request { .. }) {
+        } else if matches!(event, StreamEvent::Request { .. }) {
             // The tunnel closed before the request arrived.
             self.bounce(call, Reason::UpstreamLost);
         }
@@ -86,17 +90,17 @@ impl AgentConnection {
         let Some(Request::Resume(ticket, _)) = Request::read(&head.fields) else { return false };
         let Some(old) = self.streams.call_of(ticket) else { return false };
         let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
-        if let Some(input) = self.streams.caller_event(old, Word::Reset(reset), tunnel) {
+        if let Some(input) = self.streams.caller_event(old, StreamEvent::Reset(reset), tunnel) {
             self.stage.rpc(now, input);
         }
-        self.actions.push_back(Action::Answer(old, Word::Reset(reset)));
+        self.actions.push_back(Action::Answer(old, StreamEvent::Reset(reset)));
         true
     }
 
     /// Resets a call as not started, so that the caller can safely retry it.
     pub(super) fn bounce(&mut self, call: CallId, reason: Reason) {
         let reset = Reset { reason, started: false };
-        self.actions.push_back(Action::Answer(call, Word::Reset(reset)));
+        self.actions.push_back(Action::Answer(call, StreamEvent::Reset(reset)));
     }
 
     /// Starts as many queued calls as the tunnel accepts. Returns whether it started any.

@@ -20,7 +20,7 @@ fn load(rate: Option<u64>) -> (Load, Receiver<Report>) {
 
 /// Starts the load generator, completes its connection attempt, and returns the connection.
 fn connected(load: &mut Load) -> ConnId {
-    load.handle(at(0), Input::Letter(Word::Start));
+    load.handle(at(0), Input::Letter(Control::Start));
     let Some(Action::Dial { conn, to, .. }) = load.poll() else { panic!("expected a dial") };
     load.handle(at(0), Input::Connected { conn, peer: to });
     conn
@@ -40,7 +40,7 @@ fn answer(load: &mut Load, conn: ConnId, now: Instant) {
 }
 
 fn total(load: &mut Load, reports: &Receiver<Report>) -> Tally {
-    load.handle(at(1000), Input::Letter(Word::Stop));
+    load.handle(at(1000), Input::Letter(Control::Stop));
     let mut total = Tally::default();
     while let Ok(report) = reports.try_recv() {
         total.add(&report.tally);
@@ -79,7 +79,7 @@ fn without_a_rate_each_response_triggers_the_next_request() {
     let mut total = total(&mut load, &reports);
     assert_eq!((total.answers(), total.unsent, total.failures()), (5, 0, 0));
     // The last request never gets a response.
-    load.handle(at(1001), Input::Letter(Word::Stop));
+    load.handle(at(1001), Input::Letter(Control::Stop));
     total.add(&reports.try_recv().unwrap().tally);
     assert_eq!(total.errors[UNANSWERED], 1);
 }
@@ -87,7 +87,7 @@ fn without_a_rate_each_response_triggers_the_next_request() {
 #[test]
 fn failed_connect_is_counted_and_retried() {
     let (mut load, reports) = load(None);
-    load.handle(at(0), Input::Letter(Word::Start));
+    load.handle(at(0), Input::Letter(Control::Start));
     let Some(Action::Dial { conn, .. }) = load.poll() else { panic!("expected a dial") };
     let fault = pico_core::host::Fault::Refused;
     load.handle(at(0), Input::Unreachable { conn, fault });
@@ -132,7 +132,7 @@ fn response_after_the_run_is_counted_without_lowering_throughput() {
         answer(&mut load, conn, at(millis));
     }
     assert!(sent(&mut load, conn, at(5)));
-    load.handle(at(10), Input::Letter(Word::Stop));
+    load.handle(at(10), Input::Letter(Control::Stop));
     answer(&mut load, conn, at(900));
     let total = total(&mut load, &reports);
     assert_eq!((total.answers(), total.in_time(), total.late), (5, 4, 1));
@@ -145,7 +145,7 @@ fn timed_out_request_is_counted_as_unanswered() {
     let (mut load, reports) = load(None);
     let conn = connected(&mut load);
     assert!(sent(&mut load, conn, at(0)));
-    load.handle(at(10), Input::Letter(Word::Stop));
+    load.handle(at(10), Input::Letter(Control::Stop));
     load.tick(at(30_000));
     let total = total(&mut load, &reports);
     assert_eq!((total.errors[UNANSWERED], total.failures()), (1, 1));

@@ -16,8 +16,7 @@ use bytes::BytesMut;
 /// A `Reset` with [`Reason::Closed`] from a side that has finished sending does not overtake that
 /// side's data. A callee receives it after consuming the data or starting its final response.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(alias = "StreamEvent")]
-pub enum Word {
+pub enum StreamEvent {
     /// The request head, which starts the call. The RPC machine uses
     /// [`Input::Open`](super::Input::Open) and [`Action::Opened`](super::Action::Opened) instead.
     Request {

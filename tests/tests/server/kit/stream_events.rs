@@ -3,7 +3,7 @@
 use super::{At, Cluster};
 use pico_core::head::Fields;
 use pico_core::id::StreamId;
-use pico_core::rpc::Word;
+use pico_core::rpc::StreamEvent;
 
 pub const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 pub const POST: &str =
@@ -34,21 +34,21 @@ pub fn fields(list: &[(&str, &str)]) -> Fields {
 }
 
 /// Concatenates the body bytes in a list of stream events.
-pub fn body(words: &[Word]) -> Vec<u8> {
-    let pieces = words.iter().map(|word| match word {
-        Word::Data { bytes, .. } => &bytes[..],
-        Word::Request { .. }
-        | Word::Response { .. }
-        | Word::Trailers(_)
-        | Word::Reset(_)
-        | Word::Credit(_) => &[],
+pub fn body(events: &[StreamEvent]) -> Vec<u8> {
+    let pieces = events.iter().map(|event| match event {
+        StreamEvent::Data { bytes, .. } => &bytes[..],
+        StreamEvent::Request { .. }
+        | StreamEvent::Response { .. }
+        | StreamEvent::Trailers(_)
+        | StreamEvent::Reset(_)
+        | StreamEvent::Credit(_) => &[],
     });
     pieces.collect::<Vec<_>>().concat()
 }
 
 /// Sums the flow-control credit in a list of stream events.
-pub fn credit(words: &[Word]) -> usize {
-    words.iter().map(|word| if let Word::Credit(count) = word { *count } else { 0 }).sum()
+pub fn credit(events: &[StreamEvent]) -> usize {
+    events.iter().map(|event| if let StreamEvent::Credit(count) = event { *count } else { 0 }).sum()
 }
 
 /// Counts the `x` bytes in a response, which measures a body that consists only of `x`.
