@@ -376,8 +376,8 @@
   killed-by: { tests: [http1::conformance::requests::every_request_on_a_connection_gets_a_distinct_id] }
 - name: request-aborted-by-a-drain-is-not-logged
   file: core/src/server/worker/count.rs
-  find: connection::Action::Note(note) => self.note(*note),
-  replace: connection::Action::Note(_) => {}
+  find: connection::Action::Log(log_event) => self.log(*log_event),
+  replace: connection::Action::Log(_) => {}
   killed-by: { tests: [server::drain] }
 - name: log-throttling-is-disabled
   file: core/src/basics/throttle.rs
@@ -1576,8 +1576,8 @@
   killed-by: { tests: [server::clocks] }
 - name: node-that-lists-itself-is-isolated
   file: core/src/server/node/cluster.rs
-  find: "is_alone && *why != Missing::Oneself"
-  replace: "is_alone || *why == Missing::Other"
+  find: is_alone && *why != JoinError::Oneself
+  replace: is_alone || *why == JoinError::Other
   killed-by: { tests: [server::isolation] }
 - name: clean-shutdown-counts-as-lost
   file: core/src/cluster/history/view/losses.rs

@@ -123,8 +123,8 @@
 //!
 //! `handle` does not return errors. A malformed message or a timeout results in an action that
 //! carries a [`Reason`], which maps to an HTTP status, a WebSocket close code and an RPC code.
-//! Machines do not write logs either: they emit structured events ([`note::Note`]) for the driver
-//! to format. [`Limits`] holds the size limits and timeouts.
+//! Machines do not write logs either: they emit structured events ([`log_event::LogEvent`]) for the
+//! driver to format. [`Limits`] holds the size limits and timeouts.
 //!
 //! # Writing a state machine and a driver
 //!
@@ -278,7 +278,7 @@
 //! | [`routing`] | Endpoint IDs, custom domains, the routing table and load balancing |
 //! | [`endpoints`] | Per-endpoint access rules and HTTP Basic authentication |
 //! | [`quotas`] | Rate limits and quotas |
-//! | [`note`], [`event`] | Events for logs and the terminal |
+//! | [`log_event`], [`event`] | Events for logs and the terminal |
 //! | [`seed`], [`time`], [`timers`] | Random numbers, monotonic time and timer queues |
 //!
 //! The source groups these modules into layers, such as `basics` and `protocols`, which are not
@@ -344,7 +344,7 @@ pub use access::{endpoints, quotas};
 pub use basics::throttle;
 pub use basics::{id, limits, machine, outbox, reason, seed, time, timers, wall};
 pub use cluster::gossip;
-pub use interface::{event, host, note};
+pub use interface::{event, host, log_event};
 pub use protocols::{head, http1, http2, rpc, tunnel, ws};
 
 #[doc(hidden)]
@@ -357,3 +357,6 @@ pub use seed::{Dice, Seed};
 pub use time::{Instant, Monotonic};
 pub use timers::{Agenda, Timers};
 pub use wall::Wall;
+
+#[doc(hidden)]
+pub use compat::aliases::note;

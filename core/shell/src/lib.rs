@@ -19,6 +19,8 @@ mod compat;
 
 #[cfg(feature = "cli")]
 pub use cli::main;
+#[doc(hidden)]
+pub use compat::aliases::Notes;
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use compat::paths::bench;
@@ -26,7 +28,7 @@ pub use compat::paths::bench;
 pub use compat::paths::{admin, auth, balancer, command, tls, wire};
 #[doc(inline)]
 pub use pico_io::{
-    driver::{Driver, Notes, Wiring, mail::Post},
+    driver::{Driver, LogSink, Wiring, mail::Post},
     sys::{clock::Clock, platform::Platform},
     transport::wire::Wires,
 };
@@ -51,8 +53,10 @@ pub mod config {
 /// to the state machine, performs the resulting actions, and then writes each non-empty outbox to
 /// its socket once.
 pub mod driver {
+    #[doc(hidden)]
+    pub use crate::compat::aliases::Notes;
     #[doc(inline)]
-    pub use pico_io::driver::{Driver, Notes, Wiring};
+    pub use pico_io::driver::{Driver, LogSink, Wiring};
 }
 
 /// Binding ports.

@@ -18,7 +18,7 @@ use crate::basics::timers::Agenda;
 use crate::basics::wall::Wall;
 use crate::interface::event::Events;
 use crate::interface::host::{self, Action, Event, Fault, Interest, Wire};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 
 /// The agent's side of its interface to the driver. It has no protocol state.
 #[derive(Debug)]
@@ -170,8 +170,8 @@ impl Io {
         Some(Wall::from_unix(wall.as_unix().saturating_add(self.now().since(at).as_secs())))
     }
 
-    pub(super) fn note(&mut self, note: Note) {
-        self.actions.push_back(Action::Note(note));
+    pub(super) fn log(&mut self, event: LogEvent) {
+        self.actions.push_back(Action::Note(event));
     }
 
     pub(super) fn push(&mut self, action: Action<Message>) {

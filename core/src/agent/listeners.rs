@@ -14,7 +14,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::interface::event::ServiceRole;
 use crate::interface::host::Fault;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::Defect;
 use crate::routing::EndpointId;
@@ -275,7 +275,7 @@ impl Listeners {
         let backend = self.backend_mut(key);
         if !core::mem::replace(&mut backend.unreachable, true) {
             let (endpoint, service) = (backend.endpoint.to_string(), backend.name.clone());
-            io.note(Note::ServiceUnreachable { endpoint, service, fault });
+            io.log(LogEvent::ServiceUnreachable { endpoint, service, fault });
         }
     }
 
@@ -285,7 +285,7 @@ impl Listeners {
         let has_address = backend.in_process.is_none() && !backend.is_unix();
         let service = if has_address { &backend.authority } else { &backend.name };
         let (endpoint, service) = (backend.endpoint.to_string(), service.clone());
-        io.note(Note::BadResponse { endpoint, service, defect });
+        io.log(LogEvent::BadResponse { endpoint, service, defect });
     }
 
     pub(super) fn backend_mut(&mut self, key: BackendKey) -> &mut Backend {

@@ -41,7 +41,7 @@ use crate::basics::seed::Seed;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, Event, Host, Input, Notice, SocketOptions};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::rpc;
 
 /// The state machine of an agent, or of one worker's share of an agent's listeners.
@@ -194,7 +194,7 @@ impl Agent {
         if matches!(self.phase, Phase::Fresh | Phase::Running) {
             self.phase = Phase::Draining(0);
             self.io.timers.want(Timer::Grace(None), Some(self.io.now() + self.grace));
-            self.io.note(Note::Draining { calls: self.calls.len() });
+            self.io.log(LogEvent::Draining { calls: self.calls.len() });
             self.serve(|services, cx| services.drain(cx, None));
             self.tunnels.stop(&mut self.io, &self.tunnels.listeners());
         }
@@ -208,7 +208,7 @@ impl Agent {
             self.services.close(&mut self.io, conn);
         }
         if let Phase::Draining(cut) = self.phase {
-            self.io.note(Note::Drained { cut });
+            self.io.log(LogEvent::Drained { cut });
         }
         self.report(true);
         self.io.push(Action::Done);

@@ -17,8 +17,8 @@
 //! Describe each endpoint with [`ListenerOptions`], and the server with [`Options`]. The server's
 //! port is the [upstream port](crate::host::Port::Upstream) of any node. Then run the
 //! [`AgentMachine`] like any other [host](crate::host). It dials and resolves names, but never
-//! listens. [`Note::Online`](crate::note::Note::Online) reports that an endpoint is registered, and
-//! a [`Message`] changes or stops the running agent.
+//! listens. [`LogEvent::Online`](crate::log_event::LogEvent::Online) reports that an endpoint is
+//! registered, and a [`Message`] changes or stops the running agent.
 //!
 //! The [crate's front page](crate) shows the first steps, and [`node`](crate::node) has a complete
 //! program.

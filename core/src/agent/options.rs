@@ -61,7 +61,8 @@ pub struct Options {
     pub unresponsive_timeout: Duration,
     /// How long a TCP connection may be suspended. Zero disables resumption.
     pub resume_timeout: Duration,
-    /// Whether to emit a [`Note::Request`](crate::note::Note::Request) for each finished call.
+    /// Whether to emit a [`LogEvent::Request`](crate::log_event::LogEvent::Request) for each
+    /// finished call.
     pub log_requests: bool,
     /// Whether to ask the nodes who can reach each listener, and report that in events.
     pub report_access: bool,
@@ -72,7 +73,7 @@ pub struct Options {
     /// Whether to report services that seem to fail because of a listener's settings.
     pub diagnose_services: bool,
     /// Whether to report a 401 or 403 that is not from a node as a proxy error. The released API
-    /// reports every status as `Why::Status`.
+    /// reports every status as `DisconnectReason::Status`.
     #[doc(hidden)]
     pub report_gateways: bool,
     /// Whether logged paths include the query string, which can contain secrets.

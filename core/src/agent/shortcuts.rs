@@ -14,7 +14,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::event::{self, Event, ShortcutKind};
-use crate::interface::note::Why;
+use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::shortcut::ShortcutField;
@@ -96,7 +96,9 @@ impl Shortcuts {
                 Stage::Queued
             }
             UplinkEvent::Refused(refusal, _) => failed(refusal.retry_after),
-            UplinkEvent::Unreachable(fault) => one.after_close(io, tunnels, Why::Fault(*fault)),
+            UplinkEvent::Unreachable(fault) => {
+                one.after_close(io, tunnels, DisconnectReason::Fault(*fault))
+            }
             UplinkEvent::Closed(why) => one.after_close(io, tunnels, *why),
             // A pong, cluster size or URL list only confirms that the connection works. The agent
             // takes those values from its regular tunnel.
@@ -281,14 +283,18 @@ impl Shortcut {
     }
 
     /// Returns the next stage after the shortcut's connection has failed or closed.
-    fn after_close(&mut self, io: &mut Io, tunnels: &mut Tunnels, why: Why) -> Stage {
+    fn after_close(&mut self, io: &mut Io, tunnels: &mut Tunnels, why: DisconnectReason) -> Stage {
         self.report_closed(
             io,
-            if let Why::Reason(reason) = why { reason } else { Reason::ConnectionLost },
+            if let DisconnectReason::Reason(reason) = why {
+                reason
+            } else {
+                Reason::ConnectionLost
+            },
         );
         tunnels.check_proxy_auth(io, why);
         // Retry if the attempt could not connect, because the next one uses another address.
-        let unreached = matches!(why, Why::Fault(_)) && !tunnels.uses_proxy();
+        let unreached = matches!(why, DisconnectReason::Fault(_)) && !tunnels.uses_proxy();
         let delay =
             if matches!(self.stage, Stage::Leaving(_)) { Duration::ZERO } else { MIN_LIFETIME };
         let retries = unreached && matches!(self.stage, Stage::Trying(_));

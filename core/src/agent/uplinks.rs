@@ -20,7 +20,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault, Wire};
-use crate::interface::note::Why;
+use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::Fields;
 use crate::protocols::protection::AccessReport;
 use crate::protocols::resume::handshake::{Age, Secret};
@@ -114,7 +114,7 @@ pub(super) enum UplinkEvent {
     Refused(Box<Refusal>, usize),
     /// An established connection has closed, and has been removed. A retired tunnel also reports
     /// this event, although it stays open for its sessions.
-    Closed(Why),
+    Closed(DisconnectReason),
 }
 
 impl Uplinks {
@@ -309,7 +309,7 @@ impl Uplinks {
                     self.close(io, conn, Reason::Closed);
                 }
                 None if tunnel.rpc().is_retired() => {
-                    let why = Why::Reason(Reason::HeartbeatTimeout);
+                    let why = DisconnectReason::Reason(Reason::HeartbeatTimeout);
                     uplink.due = None;
                     return self.retired.insert(conn).then_some(UplinkEvent::Closed(why));
                 }
@@ -341,7 +341,9 @@ impl Uplinks {
                 Some(tunnel::Action::Rpc(action)) => return Some(UplinkEvent::Rpc(action)),
                 Some(tunnel::Action::Finish) => io.push(Action::Finish(conn)),
                 Some(tunnel::Action::Closed(reason)) => {
-                    let why = self.remove(io, conn).map_or(Why::Reason(reason), Why::Fault);
+                    let why = self
+                        .remove(io, conn)
+                        .map_or(DisconnectReason::Reason(reason), DisconnectReason::Fault);
                     return Some(UplinkEvent::Closed(why));
                 }
             }
@@ -370,16 +372,16 @@ impl Uplinks {
                 HandshakeEvent::Failed(Reason::ConnectionLost) => Reason::UpstreamLost,
                 HandshakeEvent::Failed(reason) => reason,
             };
-            return self.abort(io, conn, Why::Reason(reason));
+            return self.abort(io, conn, DisconnectReason::Reason(reason));
         }
     }
 
     /// Removes a connection that has not become a tunnel. If part of an HTTP error response has
     /// arrived, that response is reported instead of `why`, because it is more informative.
-    fn abort(&mut self, io: &mut Io, conn: ConnId, why: Why) -> Option<UplinkEvent> {
+    fn abort(&mut self, io: &mut Io, conn: ConnId, why: DisconnectReason) -> Option<UplinkEvent> {
         let uplink = self.conns.get_mut(conn)?;
         let event = match (&mut uplink.stage, why) {
-            (Stage::Opening(Dial::Connecting(_)), Why::Fault(fault)) => {
+            (Stage::Opening(Dial::Connecting(_)), DisconnectReason::Fault(fault)) => {
                 UplinkEvent::Unreachable(fault)
             }
             (Stage::Opening(Dial::Upgrading(handshake)), _) => {
@@ -406,7 +408,7 @@ impl Uplinks {
         let stalled = self.tunnel(conn).is_some_and(|it| it.rpc().is_ping_overdue(io.now()));
         io.set_lost(conn, if stalled && fault == Fault::Reset { Fault::TimedOut } else { fault });
         if self.tunnel(conn).is_none() {
-            return self.abort(io, conn, Why::Fault(fault));
+            return self.abort(io, conn, DisconnectReason::Fault(fault));
         }
         self.input(io, conn, tunnel::Input::Lost);
         None
@@ -416,7 +418,7 @@ impl Uplinks {
     pub(super) fn on_timeout(&mut self, io: &mut Io, conn: ConnId) -> Option<UplinkEvent> {
         self.set_due(conn, None);
         if self.tunnel(conn).is_none() {
-            return self.abort(io, conn, Why::Fault(Fault::TimedOut));
+            return self.abort(io, conn, DisconnectReason::Fault(Fault::TimedOut));
         }
         Some(UplinkEvent::Timeout)
     }

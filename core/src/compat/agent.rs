@@ -93,7 +93,8 @@ pub struct Settings {
     pub tunnels: usize,
     /// How long a graceful shutdown waits for calls in flight before aborting them.
     pub grace: Duration,
-    /// Whether to emit a [`Note::Request`](crate::note::Note::Request) for each finished call.
+    /// Whether to emit a [`LogEvent::Request`](crate::log_event::LogEvent::Request) for each
+    /// finished call.
     pub log_requests: bool,
     /// Whether logged paths include the query string, which can contain secrets.
     pub log_queries: bool,

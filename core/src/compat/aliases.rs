@@ -1,6 +1,13 @@
 //! The former names of renamed types.
 
 pub use crate::basics::id::InstanceId as Boot;
+pub use crate::cluster::gossip::METADATA_PROGRAM as NOTE_PROGRAM;
+pub use crate::interface::log_event as note;
+pub use crate::interface::log_event::Departure as Gone;
+pub use crate::interface::log_event::DisconnectReason as Why;
+pub use crate::interface::log_event::HandshakeError as Distrust;
+pub use crate::interface::log_event::JoinError as Missing;
+pub use crate::interface::log_event::LogEvent as Note;
 pub use crate::protocols::rpc::StreamEvent as Word;
 pub use crate::protocols::tunnel::HandshakeEvent as Shaken;
 pub use crate::routing::PeerHealth as Standing;

@@ -39,7 +39,7 @@ impl<L> Action<L> {
             Self::Close(conn) => Action::Close(conn),
             Self::Unlisten(port) => Action::Unlisten(port),
             Self::Datagram { to, bytes } => Action::Datagram { to, bytes },
-            Self::Note(note) => Action::Note(note),
+            Self::Note(event) => Action::Note(event),
             Self::Done => Action::Done,
             Self::Letter { to, letter } => Action::Letter { to, letter: convert(letter)? },
         })

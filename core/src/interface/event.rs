@@ -1,7 +1,7 @@
 //! Events that hosts report through [`Host::poll_event`](crate::host::Host::poll_event).
 //!
-//! Events complement [notes](crate::note::Note). The set of notes is fixed, while any release can
-//! add events and their fields.
+//! Events complement [log events](crate::log_event::LogEvent). The set of log events is fixed,
+//! while any release can add events and their fields.
 
 pub use crate::access::private_link::PrivateLink;
 pub use crate::protocols::protection::Restriction;

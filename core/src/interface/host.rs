@@ -28,7 +28,7 @@
 //! iteration can ignore them.
 //!
 //! Some variants keep their names from the first release: `Letter` is a message between hosts,
-//! `Note` is a log event, and `Wall` is the wall-clock time.
+//! `LogEvent` is a log event, and `Wall` is the wall-clock time.
 
 mod app;
 mod notice;
@@ -50,7 +50,7 @@ use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::wall::Wall;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 
 /// A state machine that owns connections and performs I/O through a driver.
 ///
@@ -333,7 +333,7 @@ pub enum Action<L> {
         letter: L,
     },
     /// Report an event to the log or the terminal.
-    Note(Note),
+    Note(LogEvent),
     /// The host has finished, and the driver can exit.
     Done,
 }

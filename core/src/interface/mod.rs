@@ -2,4 +2,4 @@
 
 pub mod event;
 pub mod host;
-pub mod note;
+pub mod log_event;

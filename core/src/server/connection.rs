@@ -13,7 +13,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::interface::host::{Event, Port};
-use crate::interface::note::{Note, Why};
+use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::answer::Reply;
@@ -243,11 +243,11 @@ pub(super) enum Action {
     LinkLeaving(InstanceId),
     /// The outbound link can carry no more calls. Holds the error, unless either side closed the
     /// link on purpose.
-    LinkDown(InstanceId, Option<Why>),
+    LinkDown(InstanceId, Option<DisconnectReason>),
     /// Log this event about a malformed request, unless there are too many.
     Malformed(Box<crate::interface::event::Event>),
     /// Log this event.
-    Note(Box<Note>),
+    Log(Box<LogEvent>),
     /// Send FIN once the outbox is empty.
     Finish,
     /// Drop the connection.
@@ -255,9 +255,9 @@ pub(super) enum Action {
 }
 
 impl Action {
-    /// Creates the action that logs `note`.
-    pub(super) fn note(note: Note) -> Self {
-        Self::Note(Box::new(note))
+    /// Creates the action that logs `log_event`.
+    pub(super) fn log(log_event: LogEvent) -> Self {
+        Self::Log(Box::new(log_event))
     }
 }
 

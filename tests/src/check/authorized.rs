@@ -70,11 +70,11 @@ impl InvariantChecker for Checker {
 impl Checker {
     /// Checks that no agent keeps a tunnel after its token was revoked.
     fn check_revocations(&mut self, run: &Run) -> Result<(), Violation> {
-        let notes = run.world.notes();
-        for (_, machine, note) in notes.get(self.read..).unwrap_or_default() {
-            self.tunnels.entry(*machine).or_default().apply(note);
+        let log_events = run.world.log_events();
+        for (_, machine, event) in log_events.get(self.read..).unwrap_or_default() {
+            self.tunnels.entry(*machine).or_default().apply(event);
         }
-        self.read = notes.len();
+        self.read = log_events.len();
         let now = run.world.now();
         let confirmations = run.confirmations();
         for ended in run.revocations().iter().filter(|one| now < one.until && is_plain(run)) {

@@ -40,8 +40,9 @@ pub(super) fn connected_agents(run: &Run) -> Vec<(&Instance, Tunnels)> {
     let agents = run.instances.of(Role::Agent).filter(|agent| agent.is_alive());
     let agents = agents.map(|agent| {
         let mut tunnels = Tunnels::default();
-        let notes = run.world.notes().iter().filter(|(_, by, _)| *by == agent.machines[0]);
-        notes.for_each(|(.., note)| _ = tunnels.apply(note));
+        let log_events =
+            run.world.log_events().iter().filter(|(_, by, _)| *by == agent.machines[0]);
+        log_events.for_each(|(.., event)| _ = tunnels.apply(event));
         (agent, tunnels)
     });
     agents.filter(|(_, tunnels)| tunnels.is_online()).collect()

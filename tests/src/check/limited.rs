@@ -9,7 +9,7 @@ use crate::sometimes;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::internal::forward::Report;
-use pico_core::note::{Note, Request};
+use pico_core::log_event::{LogEvent, Request};
 use pico_core::quotas::Quota;
 use std::collections::BTreeMap;
 
@@ -33,8 +33,9 @@ impl InvariantChecker for Checker {
             return Ok(());
         }
         for node in run.instances.of(Role::Node) {
-            let notes = run.world.notes().iter().filter(|(_, by, _)| node.machines.contains(by));
-            let log: Vec<_> = notes.map(|(at, _, note)| (*at, note)).collect();
+            let log_events =
+                run.world.log_events().iter().filter(|(_, by, _)| node.machines.contains(by));
+            let log: Vec<_> = log_events.map(|(at, _, event)| (*at, event)).collect();
             for (quota, most) in run.case.shape.quota_limits() {
                 check_excess(run, &log, quota, most)
                     .and_then(|()| check_reservations(run, node, quota))
@@ -55,13 +56,15 @@ impl InvariantChecker for Checker {
 /// Checks that a node's log shows no more use than a quota allows.
 fn check_excess(
     run: &Run,
-    log: &[(Instant, &Note)],
+    log: &[(Instant, &LogEvent)],
     quota: Quota,
     most: u32,
 ) -> Result<(), String> {
-    let is_exceeded =
-        |note: &Note| matches!(note, Note::Exceeded { quota: key, .. } if *key == quota.key());
-    let has_refused = log.iter().any(|(_, note)| is_exceeded(note));
+    let is_exceeded = |event: &LogEvent| {
+        matches!(event, LogEvent::Exceeded { quota: key, .. }
+            if *key == quota.key())
+    };
+    let has_refused = log.iter().any(|(_, event)| is_exceeded(event));
     match quota {
         Quota::AddressRequests | Quota::TokenRequests | Quota::EndpointRequests => {
             sometimes!(RateLimited if has_refused);
@@ -101,12 +104,13 @@ fn check_excess(
 /// Returns the requests that passed all limits, each with the time at which it ended, by the owner
 /// that a quota counts them against and in the order of their first responses.
 fn admitted<'a>(
-    log: &[(Instant, &'a Note)],
+    log: &[(Instant, &'a LogEvent)],
     quota: Quota,
 ) -> BTreeMap<String, Vec<(Instant, &'a Request)>> {
     let mut all = BTreeMap::<_, Vec<_>>::new();
-    for (at, note) in log {
-        let Note::Request(request @ Request { client: Some(client), upstream: Some(_), .. }) = note
+    for (at, event) in log {
+        let LogEvent::Request(request @ Request { client: Some(client), upstream: Some(_), .. }) =
+            event
         else {
             continue;
         };
@@ -156,15 +160,17 @@ fn check_concurrency(all: &[(Instant, &Request)], most: u32) -> Result<(), Strin
     Ok(())
 }
 
-fn check_tunnels(log: &[(Instant, &Note)], most: u32) -> Result<(), String> {
+fn check_tunnels(log: &[(Instant, &LogEvent)], most: u32) -> Result<(), String> {
     let mut open = BTreeMap::<&str, u32>::new();
-    for (at, note) in log {
-        if let Note::Registered { endpoint, .. } | Note::RegisteredBy { endpoint, .. } = note {
+    for (at, event) in log {
+        if let LogEvent::Registered { endpoint, .. } | LogEvent::RegisteredBy { endpoint, .. } =
+            event
+        {
             let count = open.entry(endpoint).and_modify(|count| *count += 1).or_insert(1);
             if *count > most {
                 return Err(format!("{endpoint} had {count} tunnels at {at:?}"));
             }
-        } else if let Note::Unregistered { endpoint, .. } = note {
+        } else if let LogEvent::Unregistered { endpoint, .. } = event {
             open.entry(endpoint).and_modify(|count| *count = count.saturating_sub(1));
         }
     }

@@ -6,7 +6,7 @@ use crate::kernel::MachineId;
 use crate::run::{Instance, Run, Tunnels};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use std::collections::BTreeMap;
 
 /// Checks that no endpoint goes offline in runs whose only faults are graceful shutdowns of nodes.
@@ -27,16 +27,16 @@ impl InvariantChecker for Checker {
     }
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
-        let notes = run.world.notes();
-        let new = &notes[core::mem::replace(&mut self.read, notes.len())..];
+        let log_events = run.world.log_events();
+        let new = &log_events[core::mem::replace(&mut self.read, log_events.len())..];
         if !applies(run) {
             return Ok(());
         }
-        for (at, machine, note) in new {
+        for (at, machine, event) in new {
             let tunnels = self.tunnels.entry(*machine).or_default();
             let before = tunnels.clone();
-            tunnels.apply(note);
-            let Note::Offline { endpoint, .. } = note else { continue };
+            tunnels.apply(event);
+            let LogEvent::Offline { endpoint, .. } = event else { continue };
             let serves = |agent: &Instance| {
                 run.endpoint_of(agent.member) == endpoint
                     && self.tunnels.get(&agent.machines[0]).is_some_and(Tunnels::is_online)

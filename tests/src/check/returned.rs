@@ -7,7 +7,7 @@ use crate::kernel::MachineId;
 use crate::run::{Instance, Phase, Run, Tunnels};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Tracks the tunnels of all agents and checks their reconnection after a node exits.
@@ -85,13 +85,13 @@ impl Checker {
 
     /// Processes the events that agents and nodes have logged since the last check.
     fn process_events(&mut self, run: &Run) {
-        let notes = run.world.notes();
-        for (at, machine, note) in notes.get(self.read..).unwrap_or_default() {
+        let log_events = run.world.log_events();
+        for (at, machine, event) in log_events.get(self.read..).unwrap_or_default() {
             let tunnels = self.at.entry(*machine).or_default();
-            if tunnels.apply(note) && tunnels.is_online() {
+            if tunnels.apply(event) && tunnels.is_online() {
                 self.due.remove(machine);
             }
-            if let Note::Registered { .. } = note
+            if let LogEvent::Registered { .. } = event
                 && let Some(node) = run.instances.owner_of(*machine)
             {
                 for wave in &mut self.waves {
@@ -102,7 +102,7 @@ impl Checker {
                 }
             }
         }
-        self.read = notes.len();
+        self.read = log_events.len();
     }
 
     /// Checks that no agent has missed its reconnection deadline.

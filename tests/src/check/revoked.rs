@@ -11,7 +11,7 @@ use core::time::Duration;
 use http::Method;
 use pico_core::Instant;
 use pico_core::auth::Revocation;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 
 /// Checks the node that confirmed a change, its disk, and the nodes that later use that disk.
 /// Invariant 24 extends the result to the other nodes.
@@ -35,11 +35,11 @@ impl InvariantChecker for Checker {
 
     fn check(&mut self, run: &Run) -> Result<(), Violation> {
         let since = core::mem::replace(&mut self.checked, run.world.now());
-        let notes = &run.world.notes()[self.read..];
-        self.read += notes.len();
+        let log_events = &run.world.log_events()[self.read..];
+        self.read += log_events.len();
         for change in run.confirmations() {
             let first = if change.at >= since { check_receipt(run, &change) } else { Ok(()) };
-            first.and_then(|()| check_node(run, &change, notes)).map_err(|why| {
+            first.and_then(|()| check_node(run, &change, log_events)).map_err(|why| {
                 let Query { method, path, .. } = change.query;
                 let detail = format!("{} confirmed {method} {path}, but {why}", change.node.name);
                 self.violation(run, detail).seen(format_args!("{:?}", change.query))
@@ -73,7 +73,7 @@ fn check_receipt(run: &Run, change: &Confirmation<'_>) -> Result<(), String> {
 fn check_node(
     run: &Run,
     change: &Confirmation<'_>,
-    notes: &[(Instant, MachineId, Note)],
+    log_events: &[(Instant, MachineId, LogEvent)],
 ) -> Result<(), String> {
     let has_change =
         |node: &&Instance| !node.foreign && (change.is_stored || node.number == change.node.number);
@@ -89,13 +89,13 @@ fn check_node(
         sometimes!(RevocationKept if all_restarted && node.started > change.at);
         let mut agents = run.instances.of(Role::Agent).map(|agent| agent.member);
         let agent = agents.find(|agent| run.covers(&change.revocations[0], *agent));
-        let is_admitted = |(at, worker, note): &(Instant, MachineId, Note)| {
-            matches!(note, Note::RegisteredBy { subject, .. }
+        let is_admitted = |(at, worker, event): &(Instant, MachineId, LogEvent)| {
+            matches!(event, LogEvent::RegisteredBy { subject, .. }
                 if agent.is_some_and(|agent| agent.name() == *subject))
                 && *at > change.at
                 && node.machines.contains(worker)
         };
-        if notes.iter().any(is_admitted) {
+        if log_events.iter().any(is_admitted) {
             return Err("the node accepted a revoked token".into());
         }
     }

@@ -5,7 +5,7 @@ use crate::case::{Fault, Member, Role, Span};
 use crate::run::Run;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::routing::Place;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -285,8 +285,8 @@ fn upstreams(run: &Run) -> BTreeMap<u64, Member> {
         nodes.filter_map(|instance| Some((run.gossip(instance)?.me().boot, instance.member)));
     let instances: BTreeMap<_, _> = instances.collect();
     let mut sent = BTreeMap::new();
-    for (_, machine, note) in run.world.notes() {
-        let Note::Request(request) = note else { continue };
+    for (_, machine, event) in run.world.log_events() {
+        let LogEvent::Request(request) = event else { continue };
         let id = request.path.strip_prefix("/r/").and_then(|id| id.parse().ok());
         let to = match request.upstream {
             Some(Place::Tunnel { worker, conn }) => {

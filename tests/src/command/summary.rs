@@ -7,7 +7,7 @@ use crate::case::Role;
 use crate::run::{ClusterStats, GossipStats, Reconnection, Run};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -74,11 +74,11 @@ impl Summary {
             *ends.entry(OutcomeName { text: name.into(), json: name.into() }).or_default() += 1;
         }
         took.sort_unstable();
-        let count = |wanted: fn(&Note) -> bool| {
-            run.world.notes().iter().filter(|(_, _, note)| wanted(note)).count()
+        let count = |wanted: fn(&LogEvent) -> bool| {
+            run.world.log_events().iter().filter(|(_, _, event)| wanted(event)).count()
         };
-        let came = count(|note| matches!(note, Note::Registered { .. }));
-        let went = count(|note| matches!(note, Note::Unregistered { .. }));
+        let came = count(|event| matches!(event, LogEvent::Registered { .. }));
+        let went = count(|event| matches!(event, LogEvent::Unregistered { .. }));
         let alive = run.instances.alive().count();
         let all: usize = Role::ALL.into_iter().map(|role| run.instances.of(role).count()).sum();
         let stopped = Role::ALL.into_iter().flat_map(|role| run.instances.of(role));

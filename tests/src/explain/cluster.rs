@@ -79,8 +79,8 @@ fn add_log_events(
     lines: &mut Vec<Line>,
 ) {
     let machine = instance.machines[0];
-    for (at, _, note) in run.world.notes().iter().filter(|(_, other, _)| *other == machine) {
-        if let Some(what) = describe::note(note) {
+    for (at, _, event) in run.world.log_events().iter().filter(|(_, other, _)| *other == machine) {
+        if let Some(what) = describe::log_event(event) {
             put(lines, *at, &instance.name, what);
         }
     }

@@ -6,7 +6,7 @@ use crate::actors::{
 use crate::case::{Answer, DiskFault, Fault, Intrusion, Kind, Link, Traffic, Way};
 use core::fmt::{Arguments, Write as _};
 use pico_core::Instant;
-use pico_core::note::{Gone, Note, Why};
+use pico_core::log_event::{Departure, DisconnectReason, LogEvent};
 
 /// Describes the planned behavior of a request's client and service.
 pub fn plan(plan: &Plan, endpoint: &str) -> Vec<String> {
@@ -297,79 +297,85 @@ fn link(link: &Link) -> String {
 }
 
 /// Describes a log event, or returns `None` for an access log entry.
-pub fn note(note: &Note) -> Option<String> {
-    Some(match note {
-        Note::Request(_) => return None,
-        Note::Registered { endpoint, .. } => format!("registers an upstream for {endpoint}"),
-        Note::RegisteredBy { endpoint, subject, .. } => {
+pub fn log_event(event: &LogEvent) -> Option<String> {
+    Some(match event {
+        LogEvent::Request(_) => return None,
+        LogEvent::Registered { endpoint, .. } => format!("registers an upstream for {endpoint}"),
+        LogEvent::RegisteredBy { endpoint, subject, .. } => {
             format!("registers an upstream of {subject} for {endpoint}")
         }
-        Note::Unregistered { endpoint, reason } => {
+        LogEvent::Unregistered { endpoint, reason } => {
             format!("loses an upstream for {endpoint}: {}", reason.told().code)
         }
-        Note::Refused { reason, .. } => format!("refuses a peer: {}", reason.told().code),
-        Note::AgentRefused { endpoint, reason, .. } => {
+        LogEvent::Refused { reason, .. } => format!("refuses a peer: {}", reason.told().code),
+        LogEvent::AgentRefused { endpoint, reason, .. } => {
             format!("refuses an upstream for {endpoint}: {}", reason.told().code)
         }
-        Note::Denied { endpoint, rule, reason, .. } => {
+        LogEvent::Denied { endpoint, rule, reason, .. } => {
             format!(
                 "denies a request for {endpoint} by the rule for {rule}: {}",
                 reason.told().code
             )
         }
-        Note::Online { node, .. } => format!("is online at {node}"),
-        Note::Moving { node, .. } => format!("is asked by {node} to reconnect elsewhere"),
-        Note::Offline { server, why, retry, .. } => {
+        LogEvent::Online { node, .. } => format!("is online at {node}"),
+        LogEvent::Moving { node, .. } => format!("is asked by {node} to reconnect elsewhere"),
+        LogEvent::Offline { server, why, retry, .. } => {
             let why = down(*why);
             format!("is offline: {server}: {why}; retrying in {retry:.1?}")
         }
-        Note::TunnelUp { node, .. } => format!("opens another tunnel, to {node}"),
-        Note::TunnelDown { node, server, why, retry, .. } => {
+        LogEvent::TunnelUp { node, .. } => format!("opens another tunnel, to {node}"),
+        LogEvent::TunnelDown { node, server, why, retry, .. } => {
             let (why, at) = (down(*why), if node.is_empty() { server } else { node });
             format!("loses a tunnel: {at}: {why}; retrying in {retry:.1?}")
         }
-        Note::PublicUrls { urls, .. } => format!("receives its public URLs: {}", urls.join(", ")),
-        Note::Rejected { status, code, .. } => format!("is rejected: {status} {code}"),
-        Note::ServiceUnreachable { service, fault, .. } => {
+        LogEvent::PublicUrls { urls, .. } => {
+            format!("receives its public URLs: {}", urls.join(", "))
+        }
+        LogEvent::Rejected { status, code, .. } => format!("is rejected: {status} {code}"),
+        LogEvent::ServiceUnreachable { service, fault, .. } => {
             format!("cannot reach its service at {service}: {fault}")
         }
-        Note::BadResponse { service, defect, .. } => {
+        LogEvent::BadResponse { service, defect, .. } => {
             format!("gets an invalid response from its service at {service}: {defect}")
         }
-        Note::Exceeded { quota, owner, .. } => {
+        LogEvent::Exceeded { quota, owner, .. } => {
             format!("enforces the quota {quota} on {owner}")
         }
-        Note::Revoked { what, name } => format!("applies the revocation of {what} {name}"),
-        Note::NodeFound { node, .. } => format!("discovers {node}"),
-        Note::NodeGone { node, why: Gone::Dead } => format!("declares {node} dead"),
-        Note::NodeGone { node, why: Gone::Left } => format!("detects that {node} left"),
-        Note::NodeGone { node, why: Gone::Restarted } => format!("detects that {node} restarted"),
-        Note::Alone { seed, why } => format!("finds no node at {seed}: {why}"),
-        Note::Deserted => "exits because it found no other node in time".into(),
-        Note::LinkUp { node, again: false } => format!("opens a link to {node}"),
-        Note::LinkUp { node, again: true } => format!("restores its link to {node}"),
-        Note::LinkDown { node, why: Some(why) } => {
+        LogEvent::Revoked { what, name } => format!("applies the revocation of {what} {name}"),
+        LogEvent::NodeFound { node, .. } => format!("discovers {node}"),
+        LogEvent::NodeGone { node, why: Departure::Dead } => format!("declares {node} dead"),
+        LogEvent::NodeGone { node, why: Departure::Left } => format!("detects that {node} left"),
+        LogEvent::NodeGone { node, why: Departure::Restarted } => {
+            format!("detects that {node} restarted")
+        }
+        LogEvent::Alone { seed, why } => format!("finds no node at {seed}: {why}"),
+        LogEvent::Deserted => "exits because it found no other node in time".into(),
+        LogEvent::LinkUp { node, again: false } => format!("opens a link to {node}"),
+        LogEvent::LinkUp { node, again: true } => format!("restores its link to {node}"),
+        LogEvent::LinkDown { node, why: Some(why) } => {
             format!("loses its link to {node}: {}", down(*why))
         }
-        Note::LinkDown { node, why: None } => format!("closes its link to {node}"),
-        Note::Rebalancing { held, share } => {
+        LogEvent::LinkDown { node, why: None } => format!("closes its link to {node}"),
+        LogEvent::Rebalancing { held, share } => {
             format!("rebalances: it has {held} upstreams, and its share is {share}")
         }
-        Note::Joined { nodes, .. } => format!("is ready, with {nodes} known nodes"),
-        Note::Untrusted { peer, why, .. } => format!("does not trust {peer}: {why}"),
-        Note::TlsFailed { peer, why, .. } => format!("fails the TLS handshake with {peer}: {why}"),
-        Note::Namesake { .. } => "exits because of a duplicate node ID".into(),
-        Note::Draining { calls } => format!("starts draining, with {calls} calls in flight"),
-        Note::Drained { cut } => format!("finishes draining; {cut} calls were aborted"),
+        LogEvent::Joined { nodes, .. } => format!("is ready, with {nodes} known nodes"),
+        LogEvent::Untrusted { peer, why, .. } => format!("does not trust {peer}: {why}"),
+        LogEvent::TlsFailed { peer, why, .. } => {
+            format!("fails the TLS handshake with {peer}: {why}")
+        }
+        LogEvent::Namesake { .. } => "exits because of a duplicate node ID".into(),
+        LogEvent::Draining { calls } => format!("starts draining, with {calls} calls in flight"),
+        LogEvent::Drained { cut } => format!("finishes draining; {cut} calls were aborted"),
     })
 }
 
 /// Describes why a tunnel or a link is down.
-fn down(why: Why) -> String {
+fn down(why: DisconnectReason) -> String {
     match why {
-        Why::Fault(fault) => fault.to_string(),
-        Why::Reason(reason) => reason.told().code.to_owned(),
-        Why::Status(status) => format!("status {status}"),
+        DisconnectReason::Fault(fault) => fault.to_string(),
+        DisconnectReason::Reason(reason) => reason.told().code.to_owned(),
+        DisconnectReason::Status(status) => format!("status {status}"),
     }
 }
 

@@ -8,7 +8,7 @@ use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::routing::Place;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -153,8 +153,8 @@ impl RequestPath {
     /// that as a hop.
     fn follow_access_log(&mut self, run: &Run, id: u64) {
         let path = format!("/r/{id}");
-        for (at, machine, note) in run.world.notes() {
-            let Note::Request(request) = note else { continue };
+        for (at, machine, event) in run.world.log_events() {
+            let LogEvent::Request(request) = event else { continue };
             let Some(Place::Tunnel { worker, conn }) = request.upstream else { continue };
             let within = (self.from..=self.to).contains(at);
             let instance =

@@ -8,7 +8,7 @@ use crate::kernel::{Entry, MachineId, Step};
 use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Limits};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -83,8 +83,8 @@ impl RequestPath {
             path.names.extend(arrival.request_id.clone());
         }
         let target = format!("/r/{id}");
-        for (_, _, note) in run.world.notes() {
-            if let Note::Request(request) = note
+        for (_, _, event) in run.world.log_events() {
+            if let LogEvent::Request(request) = event
                 && request.path == target
             {
                 path.names.insert(request.id.clone());
@@ -308,8 +308,8 @@ fn describe_tunnel_close(run: &Run, hop: &Hop) -> Option<String> {
         let mut recent = steps.clone().filter(|step| step.at <= at && at < step.at + timeout);
         (hop.at..close.at).contains(&at) && !recent.any(|step| has(&step.inputs, "Received"))
     };
-    let (at, reason) = run.world.notes().iter().find_map(|(at, other, note)| {
-        let Note::Unregistered { reason, .. } = note else { return None };
+    let (at, reason) = run.world.log_events().iter().find_map(|(at, other, event)| {
+        let LogEvent::Unregistered { reason, .. } = event else { return None };
         let is_own = *other == machine && (*at == close.at || is_silent(*at));
         is_own.then(|| (*at, reason.told().code))
     })?;

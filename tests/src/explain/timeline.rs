@@ -9,7 +9,7 @@ use crate::kernel::{Entry, MachineId, Step};
 use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Reason};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -62,7 +62,7 @@ pub(super) fn path_events(run: &Run, path: &RequestPath) -> (Vec<Line>, usize) {
         }
     }
     builder.add_process_events();
-    builder.notes();
+    builder.log_events();
     finish(builder.drafts)
 }
 
@@ -83,7 +83,7 @@ pub(super) fn step_events(
         builder.add_step(step);
     }
     builder.add_process_events();
-    builder.notes();
+    builder.log_events();
     finish(builder.drafts)
 }
 
@@ -320,13 +320,13 @@ impl LineBuilder<'_> {
             };
             return why.to_owned();
         }
-        let notes = self.run.world.notes().iter();
-        let now = notes.filter(|(at, machine, _)| *at == step.at && *machine == step.machine);
-        let mut codes = now.filter_map(|(_, _, note)| {
-            if let Note::Unregistered { reason, .. } = note {
+        let log_events = self.run.world.log_events().iter();
+        let now = log_events.filter(|(at, machine, _)| *at == step.at && *machine == step.machine);
+        let mut codes = now.filter_map(|(_, _, event)| {
+            if let LogEvent::Unregistered { reason, .. } = event {
                 return Some(reason.told().code).filter(|_| named.contains("tunnel"));
             }
-            let Note::Request(request) = note else { return None };
+            let LogEvent::Request(request) = event else { return None };
             let reason = request.reason.filter(|_| self.path.names.contains(&request.id))?;
             Some(reason.told().code)
         });
@@ -376,13 +376,13 @@ impl LineBuilder<'_> {
     }
 
     /// Adds the log events of the state machines on the request's path.
-    fn notes(&mut self) {
+    fn log_events(&mut self) {
         let (from, to) = (self.path.from, self.path.to);
-        for (at, machine, note) in self.run.world.notes() {
+        for (at, machine, event) in self.run.world.log_events() {
             if !(from..=to).contains(at) || !self.path.machines.contains(machine) {
                 continue;
             }
-            let Some(what) = describe_event(note, &self.path.names) else { continue };
+            let Some(what) = describe_event(event, &self.path.names) else { continue };
             let who = self.run.instances.owner_of(*machine).map(|instance| instance.name.clone());
             // Link the log event to the step that emitted it.
             let steps = self.run.world.trace().steps();
@@ -506,8 +506,8 @@ fn head(text: &str) -> Option<String> {
 }
 
 /// Describes a log event. An access log entry is described only if its request ID is in `names`.
-fn describe_event(note: &Note, names: &BTreeSet<String>) -> Option<String> {
-    let Note::Request(request) = note else { return describe::note(note) };
+fn describe_event(event: &LogEvent, names: &BTreeSet<String>) -> Option<String> {
+    let LogEvent::Request(request) = event else { return describe::log_event(event) };
     let why = request.reason.map(|why| format!(", because of {}", why.told().code));
     let (status, took, why) = (request.status, request.took, why.unwrap_or_default());
     let is_it = names.contains(&request.id);

@@ -5,7 +5,7 @@ use super::wire::tls_ends;
 use crate::choices::Choices;
 use crate::tls::surround;
 use bytes::{Buf as _, BytesMut};
-use pico_core::note::Distrust;
+use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Wall};
 use pico_io::transport::wire::{Event, Session as _, Tls};
 
@@ -15,7 +15,7 @@ struct Outcome {
     open: bool,
     bytes: Vec<u8>,
     ended: bool,
-    error: Option<Distrust>,
+    error: Option<HandshakeError>,
     answer: usize,
 }
 

@@ -6,7 +6,7 @@ use crate::tls::{self, Term, surround};
 use bytes::{Buf as _, BytesMut};
 use pico_core::gossip::{Key, Ring};
 use pico_core::host::{self, Port};
-use pico_core::note::Distrust;
+use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Seed, Wall};
 use pico_io::transport::wire::{Event, Session, Tls, Wire, Wires};
 
@@ -22,7 +22,7 @@ pub(super) struct End {
     got: Vec<u8>,
     open: bool,
     ended: bool,
-    error: Option<Distrust>,
+    error: Option<HandshakeError>,
 }
 
 /// Runs a script decoded from `data` on a connection that uses cluster keys, which may not match.
@@ -41,7 +41,7 @@ pub(super) fn play(data: &[u8]) {
     check_ends(&ends, altered, keys_match);
     if !keys_match {
         let why = acceptor.error.expect("the acceptor detects the mismatch");
-        assert!(why == Distrust::Key || altered[0], "{why:?}");
+        assert!(why == HandshakeError::Key || altered[0], "{why:?}");
     } else if altered == [false; 2] {
         assert!(dialler.open && dialler.error.is_none() && acceptor.error.is_none());
         let spoken = !dialler.submitted.is_empty() || dialler.finished;

@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use pico_core::gossip::{Action, CONSULT_MAX, Input, Machine as Gossip, Pace, State};
 use pico_core::host::{self, Host};
 use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, InstanceId, Side};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::routing::EndpointId;
 use pico_core::{Instant, Machine, Outbox};
 use std::collections::{BTreeMap, VecDeque};
@@ -118,7 +118,9 @@ impl Peer {
                     self.put(conn, &bytes);
                 }
             }
-            Action::Member { member, .. } => self.note(Told::Member(member.boot, member.state)),
+            Action::Member { member, .. } => {
+                self.log_event(Told::Member(member.boot, member.state))
+            }
             Action::Serves { boot: instance, changes } => {
                 let routes = self.routes.entry(instance).or_default();
                 for change in changes {
@@ -130,24 +132,24 @@ impl Peer {
             }
             Action::Unopened(_) | Action::Missed { .. } => {}
             Action::Ready { complete } => {
-                self.note(Told::Ready(complete));
+                self.log_event(Told::Ready(complete));
                 let live = self.gossip.members().filter(|member| member.state.is_live());
-                let note = Note::Joined { nodes: live.count() + 1, complete };
-                self.actions.push_back(host::Action::Note(note));
+                let event = LogEvent::Joined { nodes: live.count() + 1, complete };
+                self.actions.push_back(host::Action::Note(event));
             }
             Action::Namesake(peer) => {
-                self.note(Told::Namesake);
-                self.actions.push_back(host::Action::Note(Note::Namesake { peer }));
+                self.log_event(Told::Namesake);
+                self.actions.push_back(host::Action::Note(LogEvent::Namesake { peer }));
                 self.actions.push_back(host::Action::Done);
             }
             Action::Left => {
-                self.note(Told::Left);
+                self.log_event(Told::Left);
                 self.actions.push_back(host::Action::Done);
             }
         }
     }
 
-    fn note(&mut self, told: Told) {
+    fn log_event(&mut self, told: Told) {
         self.told.push((self.now, told));
     }
 

@@ -15,7 +15,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::host::{self, Action, Address, DATAGRAM_MAX, Fault, Host, Input};
 use pico_core::id::{AskId, ConnId};
-use pico_core::note::Distrust;
+use pico_core::log_event::HandshakeError;
 use pico_core::{Instant, Outbox, Turn};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler;
@@ -114,7 +114,7 @@ where
             }
             Action::Datagram { to, bytes } => self.send_datagram(to, bytes),
             Action::Letter { to, letter } => self.post(to, Box::new(letter)),
-            Action::Note(note) => self.out.notes.push((self.now, self.sockets.id, note)),
+            Action::Note(event) => self.out.log_events.push((self.now, self.sockets.id, event)),
             Action::Done => self.sockets.done = true,
         }
     }
@@ -297,19 +297,19 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     /// Closes connections whose handshake has timed out.
     pub(super) fn drop_late_handshakes(&mut self) {
         while let Some(conn) = self.sockets.handshakes.late(self.now) {
-            self.report_handshake(conn, Some(Distrust::Late));
+            self.report_handshake(conn, Some(HandshakeError::Late));
             self.close(conn);
         }
     }
 
     /// Reports a failed handshake on this connection, if there was one, as a rate-limited log
     /// event.
-    fn report_handshake(&mut self, conn: ConnId, why: Option<Distrust>) {
+    fn report_handshake(&mut self, conn: ConnId, why: Option<HandshakeError>) {
         let Sockets { id, conns, handshakes, .. } = &mut *self.sockets;
         if let Some(held) = conns.get_mut(conn)
-            && let Some(note) = handshakes.distrust(self.now, &mut held.channel, why)
+            && let Some(event) = handshakes.report_failure(self.now, &mut held.channel, why)
         {
-            self.out.notes.push((self.now, *id, note));
+            self.out.log_events.push((self.now, *id, event));
         }
     }
 

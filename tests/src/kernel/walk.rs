@@ -121,9 +121,9 @@ pub(super) fn action<L: Debug + 'static>(hash: &mut Hash, action: &Action<L>) {
             add(hash, 28, to);
             letter(hash, written);
         }
-        Action::Note(note) => {
+        Action::Note(event) => {
             hash.number(29);
-            hash.shown(note);
+            hash.shown(event);
         }
         Action::Done => hash.number(30),
     }

@@ -19,7 +19,7 @@ use core::time::Duration;
 use pico_core::gossip::Ring;
 use pico_core::host::{Address, Host, Notice, Port};
 use pico_core::internal::server::Protocol;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::routing::EndpointId;
 use pico_core::{Instant, Seed};
 use pico_io::transport::wire::Wires;
@@ -88,7 +88,7 @@ pub(super) struct Shared {
     pub(super) net: Net,
     pub(super) events: Events<Event>,
     pub(super) trace: Trace,
-    pub(super) notes: Vec<(Instant, MachineId, Note)>,
+    pub(super) log_events: Vec<(Instant, MachineId, LogEvent)>,
     /// The events that hosts have reported. They are not part of the trace.
     pub(super) host_events: Vec<(Instant, MachineId, pico_core::event::Event)>,
     /// The endpoint of each public port on which a state machine listens or, if it has ended, listened.
@@ -142,7 +142,7 @@ impl World {
                 net,
                 events: Events::new(),
                 trace,
-                notes: Vec::new(),
+                log_events: Vec::new(),
                 host_events: Vec::new(),
                 public_ports: BTreeMap::new(),
             },

@@ -194,7 +194,7 @@ fn draw_member(choices: &mut Choices, instance: InstanceId) -> Member {
     let id = if choices.chance(1, 16) { choices.pick(&["me", "two", "three"]) } else { usual };
     let generation =
         *choices.pick(&[GENERATION, 1, GENERATION + 1, GENERATION_MAX, BAD_GENERATION]);
-    let notes =
+    let metadata =
         (0..choices.below(3)).map(|key| (u8::try_from(key).expect("the index fits"), "x".into()));
     Member {
         boot: instance,
@@ -204,7 +204,7 @@ fn draw_member(choices: &mut Choices, instance: InstanceId) -> Member {
         addr: draw_addr(choices),
         versions: (1, 1),
         id: NodeId::parse(id.as_bytes()).expect("a valid name"),
-        notes: notes.collect(),
+        notes: metadata.collect(),
     }
 }
 

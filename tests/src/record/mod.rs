@@ -188,7 +188,7 @@ fn copy_of_action<L: Clone>(action: &Action<L>) -> Action<L> {
         Action::Unlisten(port) => Action::Unlisten(*port),
         Action::Letter { to, letter } => Action::Letter { to: *to, letter: letter.clone() },
         Action::Datagram { to, bytes } => Action::Datagram { to: *to, bytes: bytes.clone() },
-        Action::Note(note) => Action::Note(note.clone()),
+        Action::Note(event) => Action::Note(event.clone()),
         Action::Done => Action::Done,
     }
 }

@@ -6,7 +6,7 @@ use core::fmt::Debug;
 use core::time::Duration;
 use pico_core::host::{Action, Input, Port};
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::StreamEvent;
 use pico_core::{agent, server};
 use std::collections::BTreeMap;
@@ -126,7 +126,7 @@ impl View<'_> {
             Action::Unlisten(port) => self.event("ports", &("close", port)),
             Action::Letter { to, letter } => letter.normalize(&format!("to {to:?}"), self),
             Action::Datagram { to, bytes } => self.event("datagrams", &(to, bytes)),
-            Action::Note(note) => self.event("notes", &normalize_note(note)),
+            Action::Note(event) => self.event("notes", &normalize_log_event(event)),
             Action::Done => self.event("life", &"done"),
         }
     }
@@ -188,20 +188,20 @@ impl View<'_> {
 /// Returns a copy of an event with the fields that vary between drivers cleared, such as durations
 /// and source ports.
 #[expect(clippy::wildcard_enum_match_arm, reason = "few events contain times or addresses")]
-fn normalize_note(note: &Note) -> Note {
-    let mut note = note.clone();
-    match &mut note {
-        Note::Request(request) => {
+fn normalize_log_event(event: &LogEvent) -> LogEvent {
+    let mut event = event.clone();
+    match &mut event {
+        LogEvent::Request(request) => {
             (request.took, request.first) = (Duration::ZERO, None);
             (request.upstream, request.node) = (None, None);
         }
-        Note::Online { rtt, .. } => *rtt = Duration::ZERO,
-        Note::Registered { peer, .. }
-        | Note::Refused { peer, .. }
-        | Note::AgentRefused { peer, .. } => peer.set_port(0),
+        LogEvent::Online { rtt, .. } => *rtt = Duration::ZERO,
+        LogEvent::Registered { peer, .. }
+        | LogEvent::Refused { peer, .. }
+        | LogEvent::AgentRefused { peer, .. } => peer.set_port(0),
         _ => {}
     }
-    note
+    event
 }
 
 impl Normalize for pico_core::agent::Message {

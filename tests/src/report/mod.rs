@@ -79,8 +79,8 @@ fn data(run: &Run, revision: &str) -> Value {
             "lives": instances.map(instance).collect::<Vec<_>>(),
         })
     });
-    let notes = run.world.notes().iter().filter_map(|(at, machine, note)| {
-        let what = describe::note(note)?;
+    let log_events = run.world.log_events().iter().filter_map(|(at, machine, event)| {
+        let what = describe::log_event(event)?;
         Some(json!({ "at": secs(*at), "lane": lanes.lane(*machine), "what": what }))
     });
     json!({
@@ -100,7 +100,7 @@ fn data(run: &Run, revision: &str) -> Value {
         "requests": requests,
         "messages": messages,
         "dropped": dropped,
-        "notes": notes.collect::<Vec<_>>(),
+        "notes": log_events.collect::<Vec<_>>(),
     })
 }
 

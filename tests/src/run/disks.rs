@@ -126,8 +126,8 @@ impl Run {
     pub(super) fn is_writing(&self, node: &Instance) -> bool {
         let Some((_, writer)) = self.disks.get(&node.member) else { return false };
         // The node sends its last batch together with its last log event.
-        let notes = self.world.notes().iter().rev();
-        let mut recent = notes.take_while(|(at, ..)| *at + DELIVERY_MAX > self.world.now());
+        let log_events = self.world.log_events().iter().rev();
+        let mut recent = log_events.take_while(|(at, ..)| *at + DELIVERY_MAX > self.world.now());
         recent.any(|(_, machine, _)| *machine == node.machines[0])
             || !self.world.is_done(*writer) && self.world.host::<Writer>(*writer).result.is_some()
     }

@@ -7,7 +7,7 @@ use crate::gossip::{GENERATION, Order, Peer};
 use crate::kernel::{MachineId, Place, ProcessId};
 use core::net::SocketAddr;
 use pico_core::Seed;
-use pico_core::gossip::{self, NOTE_PROGRAM, NodeId};
+use pico_core::gossip::{self, METADATA_PROGRAM, NodeId};
 use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, WorkerId};
 use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
@@ -159,12 +159,13 @@ impl Run {
 
     /// Returns the gossip settings for a node that starts now.
     fn gossip_settings(&self, member: Member, name: &str, foreign: bool) -> gossip::Settings {
-        let mut notes = vec![(NOTE_PROGRAM, "0.1.0".into())];
+        let mut metadata = vec![(METADATA_PROGRAM, "0.1.0".into())];
         if self.case.shape.mixed && member.at % 2 == 1 {
-            notes = vec![(NOTE_PROGRAM, "99.0.0".into()), (200, "yet to be invented".into())];
+            metadata =
+                vec![(METADATA_PROGRAM, "99.0.0".into()), (200, "yet to be invented".into())];
         }
         if !self.case.shape.mixed {
-            notes.clear();
+            metadata.clear();
         }
         gossip::Settings {
             cluster: cluster(foreign).into(),
@@ -174,7 +175,7 @@ impl Run {
             id: NodeId::parse(self.node_name(name).as_bytes())
                 .expect("the generated name is valid"),
             addr: gossip_addr(member),
-            notes,
+            notes: metadata,
             pace: gossip::Pace { gone: self.case.shape.remembered.0, ..gossip::Pace::default() },
         }
     }

@@ -155,10 +155,10 @@ impl Run {
             .of(Role::Agent)
             .map(|instance| (instance.machines[0], (instance, TunnelHistory::new())))
             .collect();
-        for (at, machine, note) in self.world.notes() {
+        for (at, machine, event) in self.world.log_events() {
             let Some((_, history)) = agents.get_mut(machine) else { continue };
             let mut there = history.last().map(|(_, there)| there.clone()).unwrap_or_default();
-            if there.apply(note) {
+            if there.apply(event) {
                 history.push((*at, there));
             }
         }

@@ -1,6 +1,6 @@
 //! Tracks an agent's tunnels from the events that the agent reports.
 
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 
 /// The nodes to which an agent with a single listener has tunnels, oldest tunnel first.
 ///
@@ -12,16 +12,16 @@ pub struct Tunnels(Vec<String>);
 impl Tunnels {
     /// Applies an event from the agent. Returns whether the set of tunnels changed.
     #[expect(clippy::wildcard_enum_match_arm, reason = "few events concern tunnels")]
-    pub fn apply(&mut self, note: &Note) -> bool {
+    pub fn apply(&mut self, event: &LogEvent) -> bool {
         let before = self.0.clone();
-        match note {
-            Note::Online { node, .. } => self.0 = vec![node.clone()],
-            Note::TunnelUp { node, .. } => self.0.push(node.clone()),
-            Note::TunnelDown { node, .. } => self.remove(node),
+        match event {
+            LogEvent::Online { node, .. } => self.0 = vec![node.clone()],
+            LogEvent::TunnelUp { node, .. } => self.0.push(node.clone()),
+            LogEvent::TunnelDown { node, .. } => self.remove(node),
             // An agent that moves away from a node keeps the tunnel if it is the only one, until
             // the replacement is connected.
-            Note::Moving { node, .. } if self.0.len() > 1 => self.remove(node),
-            Note::Offline { .. } => self.0.clear(),
+            LogEvent::Moving { node, .. } if self.0.len() > 1 => self.remove(node),
+            LogEvent::Offline { .. } => self.0.clear(),
             _ => {}
         }
         before != self.0

@@ -10,7 +10,7 @@ use pico_core::Instant;
 use pico_core::event::Event;
 use pico_core::gossip::State;
 use pico_core::id::InstanceId;
-use pico_core::note::{Gone, Note};
+use pico_core::log_event::{Departure, LogEvent};
 use pico_core::server::status::ShortcutKind;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
     let replays = |fault: &Fault| matches!(fault, Fault::Intruder { how: Intrusion::Replay, .. });
     let replayed = run.case.faults.iter().any(replays) && run.intrusions() > 0;
     add(reached, Point::Replayed, replayed);
-    notes(run, &instances, reached);
+    log_events(run, &instances, reached);
     add(reached, Point::Deaf, run.case.faults.iter().any(|fault| survived_udp_block(run, fault)));
 }
 
@@ -67,7 +67,7 @@ fn saw_revival(peer: &Peer) -> bool {
     })
 }
 
-fn notes(run: &Run, instances: &[&Instance], reached: &mut Reached) {
+fn log_events(run: &Run, instances: &[&Instance], reached: &mut Reached) {
     let mut dead: BTreeMap<(MachineId, &str), Instant> = BTreeMap::new();
     let is_splice = |event: &Event| matches!(event, Event::ShortcutOpened { shortcut, .. } if shortcut.kind == ShortcutKind::Spliced);
     add(
@@ -75,10 +75,10 @@ fn notes(run: &Run, instances: &[&Instance], reached: &mut Reached) {
         Point::Splice,
         run.world.host_events().iter().any(|(_, _, event)| is_splice(event)),
     );
-    for (at, machine, note) in run.world.notes() {
-        if let Note::NodeGone { node, why: Gone::Dead } = note {
+    for (at, machine, log_event) in run.world.log_events() {
+        if let LogEvent::NodeGone { node, why: Departure::Dead } = log_event {
             dead.insert((*machine, node), *at);
-        } else if let Note::NodeFound { node, .. } = note {
+        } else if let LogEvent::NodeFound { node, .. } = log_event {
             let since = dead.remove(&(*machine, node.as_str()));
             let same = |instance: &&Instance| {
                 let before = since.is_some_and(|since| instance.started < since);
@@ -86,8 +86,8 @@ fn notes(run: &Run, instances: &[&Instance], reached: &mut Reached) {
             };
             add(reached, Point::CameBack, instances.iter().any(same));
         }
-        add(reached, Point::Unready, matches!(note, Note::Joined { complete: false, .. }));
-        add(reached, Point::Namesake, matches!(note, Note::Namesake { .. }));
+        add(reached, Point::Unready, matches!(log_event, LogEvent::Joined { complete: false, .. }));
+        add(reached, Point::Namesake, matches!(log_event, LogEvent::Namesake { .. }));
     }
 }
 
@@ -102,11 +102,12 @@ fn survived_udp_block(run: &Run, fault: &Fault) -> bool {
     let begins = Instant::ZERO + at.0;
     let ends = (begins + lasts.0).min(Instant::ZERO + run.case.heal.0);
     let nodes = from.starts_with("node") && to.starts_with("node");
-    let dead = |(at, _, note): &(Instant, MachineId, Note)| {
-        (begins..ends).contains(at) && matches!(note, Note::NodeGone { why: Gone::Dead, .. })
+    let dead = |(at, _, event): &(Instant, MachineId, LogEvent)| {
+        (begins..ends).contains(at)
+            && matches!(event, LogEvent::NodeGone { why: Departure::Dead, .. })
     };
     let others = run.case.shape.nodes > 1 && !run.case.shape.gossip_only;
-    others && nodes && begins + LONG <= ends && !run.world.notes().iter().any(dead)
+    others && nodes && begins + LONG <= ends && !run.world.log_events().iter().any(dead)
 }
 
 /// How long UDP must be blocked to count as a long outage. Exceeds the gossip suspicion timeout.

@@ -13,7 +13,7 @@ use crate::run::{Instance, Run};
 use core::time::Duration;
 use pico_core::event::Event;
 use pico_core::host::Fault as Failure;
-use pico_core::note::{Note, Why};
+use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::{Instant, Reason};
 use std::collections::BTreeMap;
 
@@ -34,8 +34,8 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
         }
     }
     let mut tunnels = Tunnels::new();
-    for (at, machine, note) in run.world.notes() {
-        if let Note::Online { node, .. } = note
+    for (at, machine, log_event) in run.world.log_events() {
+        if let LogEvent::Online { node, .. } = log_event
             && let Some(agent) = run.instances.owner_of(*machine)
         {
             tunnels.entry(agent.member.at).or_default().push((*at, node.clone()));
@@ -59,7 +59,7 @@ pub(super) fn observe(run: &Run, reached: &mut Reached) {
         }
     }
     operators(run, reached);
-    notes(run, reached);
+    log_events(run, reached);
     tcp_connections(run, reached);
     let is_unhealthy = |event: &Event| matches!(event, Event::ServiceUnhealthy { .. });
     if run.world.host_events().iter().any(|(_, _, event)| is_unhealthy(event)) {
@@ -163,11 +163,12 @@ impl RequestObserver<'_> {
         let services = self.came.iter().any(|(machine, _)| *machine != self.came[0].0);
         self.add(Point::Elsewhere, services);
         let endpoint = &self.run.work.endpoints[plan.endpoint];
-        let registered = |(at, _, note): &&(Instant, _, Note)| {
+        let registered = |(at, _, event): &&(Instant, _, LogEvent)| {
             *at < record.began
-                && matches!(note, Note::Registered { endpoint: other, .. } if other == endpoint)
+                && matches!(event, LogEvent::Registered { endpoint: other, .. }
+                    if other == endpoint)
         };
-        let waited = self.run.world.notes().iter().find(registered).is_none();
+        let waited = self.run.world.log_events().iter().find(registered).is_none();
         self.add(Point::Waited, self.run.has_short_warm_up() && waited);
         let forwarded =
             self.came.iter().any(|(machine, arrival)| self.hop(*machine, arrival).is_some());
@@ -256,22 +257,24 @@ impl RequestObserver<'_> {
 
 /// Adds the coverage points that the log events of agents and nodes show.
 #[expect(clippy::wildcard_enum_match_arm, reason = "few events indicate a coverage point")]
-fn notes(run: &Run, reached: &mut Reached) {
+fn log_events(run: &Run, reached: &mut Reached) {
     let mut down: BTreeMap<usize, Point> = BTreeMap::new();
     let mut calls: BTreeMap<usize, usize> = BTreeMap::new();
-    for (at, machine, note) in run.world.notes() {
-        match note {
-            Note::Offline { why, .. } => {
+    for (at, machine, event) in run.world.log_events() {
+        match event {
+            LogEvent::Offline { why, .. } => {
                 let point = match why {
-                    Why::Fault(Failure::Refused) => Some(Point::DialRefused),
-                    Why::Reason(Reason::HeartbeatTimeout) => Some(Point::Silence),
-                    Why::Fault(_) | Why::Reason(_) | Why::Status(_) => None,
+                    DisconnectReason::Fault(Failure::Refused) => Some(Point::DialRefused),
+                    DisconnectReason::Reason(Reason::HeartbeatTimeout) => Some(Point::Silence),
+                    DisconnectReason::Fault(_)
+                    | DisconnectReason::Reason(_)
+                    | DisconnectReason::Status(_) => None,
                 };
                 if let Some(point) = point {
                     down.insert(machine.0, point);
                 }
             }
-            Note::Online { .. } => {
+            LogEvent::Online { .. } => {
                 if let Some(point) = down.remove(&machine.0) {
                     reached.add(point);
                 }
@@ -286,15 +289,15 @@ fn notes(run: &Run, reached: &mut Reached) {
                     }
                 }
             }
-            Note::Registered { .. }
+            LogEvent::Registered { .. }
                 if run.instances.owner_of(*machine).is_some_and(|instance| instance.number > 0) =>
             {
                 reached.add(Point::NodeReturned);
             }
-            Note::Draining { calls: under_way } => {
+            LogEvent::Draining { calls: under_way } => {
                 calls.insert(machine.0, *under_way);
             }
-            Note::Drained { cut: 0 }
+            LogEvent::Drained { cut: 0 }
                 if calls.get(&machine.0).is_some_and(|under_way| *under_way > 0) =>
             {
                 reached.add(Point::Drained);

@@ -7,7 +7,7 @@ use crate::agent::kit::{Node, Rig, SERVER, with_tunnels};
 use pico_core::agent::Proxy;
 use pico_core::host::{Input, Wire};
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Machine as _};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
@@ -87,8 +87,8 @@ impl World {
             self.attempts.remove(&conn);
             self.nodes.retain(|(_, node)| node.conn != conn);
         }
-        for note in self.rig.take_notes() {
-            if let Note::Offline { retry, .. } = note {
+        for event in self.rig.take_log_events() {
+            if let LogEvent::Offline { retry, .. } = event {
                 assert!(self.attempts.is_empty(), "no attempt is in progress during a backoff");
                 self.dialled.clear();
                 self.waits_until = now + retry;

@@ -6,7 +6,7 @@ use crate::agent::kit::{Node, Rig, settings};
 use pico_core::Limits;
 use pico_core::host::{Fault, Input};
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use std::time::Duration;
 
 /// Creates an agent with `times * Limits::dials + 1` listeners, and returns it with that count.
@@ -32,8 +32,8 @@ fn endpoint(rig: &mut Rig, conn: ConnId) -> String {
 fn online(rig: &mut Rig, conn: ConnId) -> Node {
     let mut node = Node::accept(rig, conn, 0);
     node.pump(rig);
-    let online = |note: &Note| matches!(note, Note::Online { .. });
-    assert!(rig.take_notes().iter().any(online));
+    let online = |event: &LogEvent| matches!(event, LogEvent::Online { .. });
+    assert!(rig.take_log_events().iter().any(online));
     node
 }
 
@@ -88,7 +88,7 @@ fn stalled_registration_frees_its_dial_slot_after_one_second() {
     assert!(rig.dials.is_empty());
     rig.wait(Duration::from_millis(1));
     assert_eq!(rig.dials.len(), count - limits.dials);
-    assert_eq!(rig.take_notes(), [], "the slow attempts continue");
+    assert_eq!(rig.take_log_events(), [], "the slow attempts continue");
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn dial_to_a_second_address_reuses_the_same_dial_slot() {
     assert_eq!(to.ip().to_string(), "10.0.0.1", "this seed starts with the other address");
     let second = *second;
     rig.refuse(second);
-    assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Offline { .. }]));
     let [_, (next, to)] = rig.dials.make_contiguous() else { panic!("{:?}", rig.dials) };
     assert_eq!(to.ip().to_string(), "10.0.0.2");
     let next = *next;

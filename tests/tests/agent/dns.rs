@@ -6,7 +6,7 @@ use pico_core::agent::{HealthCheck, HealthProbe, ListenerOptions, TcpOptions};
 use pico_core::event::Event;
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -126,7 +126,7 @@ fn tunnel_follows_dns_changes_at_most_every_ten_minutes() {
     let (mut rig, mut old) = named_server();
     rig.pass([&mut old], 30);
     resolve(&mut rig, SERVER, &[2]);
-    assert!(matches!(rig.take_notes()[..], [Note::Moving { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Moving { .. }]));
     rig.wait(Duration::from_millis(100));
     resolve(&mut rig, SERVER, &[2]);
     assert_eq!(rig.dials[0].1, address(2, SERVER));
@@ -138,10 +138,10 @@ fn tunnel_follows_dns_changes_at_most_every_ten_minutes() {
         rig.pass([&mut new], 30);
         resolve(&mut rig, SERVER, &[3]);
     }
-    assert_eq!(rig.notes, []);
+    assert_eq!(rig.log_events, []);
     rig.pass([&mut new], 30);
     resolve(&mut rig, SERVER, &[3]);
-    assert!(matches!(rig.notes[..], [Note::Moving { .. }]));
+    assert!(matches!(rig.log_events[..], [LogEvent::Moving { .. }]));
 }
 
 #[test]
@@ -156,7 +156,7 @@ fn tunnel_stays_open_while_the_new_dns_address_is_unreachable() {
             rig.refuse(conn);
         }
     }
-    assert!(!node.peer_drains && matches!(rig.notes[..], [Note::Moving { .. }]));
+    assert!(!node.peer_drains && matches!(rig.log_events[..], [LogEvent::Moving { .. }]));
 }
 
 #[test]

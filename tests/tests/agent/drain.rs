@@ -2,7 +2,7 @@
 
 use crate::agent::kit::{OK, Rig, SERVER, SERVICE, pooled, settings};
 use pico_core::Machine as _;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use std::time::Duration;
 
 #[test]
@@ -14,13 +14,13 @@ fn drain_waits_for_calls_in_flight_and_then_exits() {
     rig.connect(local);
     rig.drain();
     node.pump(&mut rig);
-    assert_eq!(rig.take_notes(), [Note::Draining { calls: 1 }]);
+    assert_eq!(rig.take_log_events(), [LogEvent::Draining { calls: 1 }]);
     assert!(node.peer_drains && !rig.done);
     rig.receive(local, OK);
     node.pump(&mut rig);
     assert_eq!(node.heard(call), ["200", "hi."], "the response is sent before the close");
     assert!(rig.done && node.closed);
-    assert_eq!(rig.take_notes(), [Note::Drained { cut: 0 }]);
+    assert_eq!(rig.take_log_events(), [LogEvent::Drained { cut: 0 }]);
     assert!(rig.closed.contains(&local));
     assert_eq!(rig.agent.deadline(), None);
 }
@@ -40,7 +40,7 @@ fn drain_aborts_unfinished_calls_after_the_grace_period() {
     assert_eq!(node.heard(call).len(), 1);
     rig.wait(Duration::from_secs(3));
     assert!(rig.done);
-    assert_eq!(rig.notes.last(), Some(&Note::Drained { cut: 1 }));
+    assert_eq!(rig.log_events.last(), Some(&LogEvent::Drained { cut: 1 }));
 }
 
 #[test]
@@ -69,7 +69,7 @@ fn idle_drain_does_not_wait_for_the_heartbeat_of_a_silent_node() {
     assert!(!rig.done);
     rig.wait(Duration::from_secs(3));
     assert!(rig.done);
-    assert_eq!(rig.notes.last(), Some(&Note::Drained { cut: 0 }));
+    assert_eq!(rig.log_events.last(), Some(&LogEvent::Drained { cut: 0 }));
 }
 
 #[test]

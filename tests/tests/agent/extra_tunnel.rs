@@ -5,7 +5,7 @@
 use crate::agent::kit::{self, Node, Rig, SERVICE, settings, with_tunnels};
 use pico_core::host::Host as _;
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Reason, rpc};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ fn at(round_trip: Duration) -> (Rig, Node) {
     let mut rig = Rig::new(settings(&["a"]));
     let mut node = rig.reach(1);
     node.pump_far(&mut rig, round_trip);
-    assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Online { .. }]));
     (rig, node)
 }
 
@@ -61,8 +61,8 @@ fn large_download_with_high_latency_opens_a_temporary_extra_tunnel() {
     let service = rig.dialed(SERVICE);
     rig.connect(service);
     kit::answered(&mut rig, &mut other, service, call);
-    rig.notes.retain(|note| !matches!(note, Note::Request(_)));
-    assert_eq!(rig.take_notes(), [], "the listener is online as before");
+    rig.log_events.retain(|event| !matches!(event, LogEvent::Request(_)));
+    assert_eq!(rig.take_log_events(), [], "the listener is online as before");
     // The extra tunnel stays open for at least a minute, and for as long as the download makes
     // progress. The agent then closes it without reporting an event.
     rig.pass([&mut node, &mut other], 55);
@@ -72,8 +72,8 @@ fn large_download_with_high_latency_opens_a_temporary_extra_tunnel() {
     assert!(!other.peer_drains);
     rig.pass([&mut node, &mut other], 2);
     assert!(other.peer_drains && other.closed);
-    rig.notes.retain(|note| !matches!(note, Note::Request(_)));
-    assert_eq!((rig.take_notes(), rig.dials.len()), (Vec::new(), 0));
+    rig.log_events.retain(|event| !matches!(event, LogEvent::Request(_)));
+    assert_eq!((rig.take_log_events(), rig.dials.len()), (Vec::new(), 0));
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn extra_tunnel_is_replaced_by_a_tunnel_to_a_newly_joined_node() {
     assert!(other.peer_drains);
     rig.redial();
     rig.reach(2).pump(&mut rig);
-    assert!(matches!(rig.take_notes()[..], [Note::TunnelUp { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::TunnelUp { .. }]));
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn extra_tunnel_stays_open_when_it_is_the_only_tunnel_left() {
     let call = other.call(&mut rig, "GET", &[], true);
     assert!(other.heard(call).is_empty(), "the call is not refused");
     rig.lose(other.conn);
-    assert!(rig.take_notes().iter().any(|note| matches!(note, Note::Offline { .. })));
+    assert!(rig.take_log_events().iter().any(|event| matches!(event, LogEvent::Offline { .. })));
 }
 
 #[test]
@@ -117,9 +117,9 @@ fn pending_extra_tunnel_brings_an_offline_listener_back_online() {
     download(&mut rig, &mut node);
     rig.redial();
     rig.lose(node.conn);
-    assert!(rig.take_notes().iter().any(|note| matches!(note, Note::Offline { .. })));
+    assert!(rig.take_log_events().iter().any(|event| matches!(event, LogEvent::Offline { .. })));
     rig.reach(1).pump_far(&mut rig, FAR);
-    assert!(rig.take_notes().iter().any(|note| matches!(note, Note::Online { .. })));
+    assert!(rig.take_log_events().iter().any(|event| matches!(event, LogEvent::Online { .. })));
 }
 
 #[test]
@@ -133,7 +133,7 @@ fn refused_extra_tunnel_is_not_logged_and_is_retried_after_a_minute() {
         rig.pass([&mut node], 11);
         assert_eq!(rig.dials.len(), 0);
     }
-    assert_eq!(rig.take_notes(), []);
+    assert_eq!(rig.take_log_events(), []);
     rig.pass([&mut node], 10);
     more(&mut rig, &mut node, local);
     rig.redial();
@@ -184,9 +184,10 @@ fn extra_tunnel_opens_when_only_one_of_two_nodes_is_reachable() {
     // The agent resumes its search for a second node, which may be reachable by now.
     rig.redial();
     rig.reach(2).pump(&mut rig);
-    rig.notes.retain(|note| !matches!(note, Note::Request(_)));
-    let notes = rig.take_notes();
-    assert!(matches!(notes.last(), Some(Note::TunnelUp { .. })), "{notes:?}");
-    let lost = |note: &Note| matches!(note, Note::TunnelDown { node, .. } if !node.is_empty());
-    assert!(!notes.iter().any(lost), "{notes:?}");
+    rig.log_events.retain(|event| !matches!(event, LogEvent::Request(_)));
+    let log_events = rig.take_log_events();
+    assert!(matches!(log_events.last(), Some(LogEvent::TunnelUp { .. })), "{log_events:?}");
+    let lost =
+        |event: &LogEvent| matches!(event, LogEvent::TunnelDown { node, .. } if !node.is_empty());
+    assert!(!log_events.iter().any(lost), "{log_events:?}");
 }

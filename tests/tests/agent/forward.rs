@@ -5,7 +5,7 @@
 use crate::agent::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
 use pico_core::agent::{HostHeader, Message};
 use pico_core::host::{Host as _, Input};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
 use std::time::Duration;
@@ -188,9 +188,9 @@ fn malformed_or_missing_service_response_is_reported_as_bad_response() {
         rig.input(Input::Eof { conn: local });
         node.pump(&mut rig);
         assert_eq!(node.heard(call), ["BadResponse true"], "{}", answer.escape_ascii());
-        let notes = rig.take_notes();
-        let told = notes.iter().find_map(|note| {
-            if let Note::BadResponse { defect, .. } = note {
+        let log_events = rig.take_log_events();
+        let told = log_events.iter().find_map(|event| {
+            if let LogEvent::BadResponse { defect, .. } = event {
                 Some(defect.to_string())
             } else {
                 None

@@ -12,7 +12,7 @@ use pico_core::id::{ConnId, StreamId, WorkerId};
 use pico_core::internal::agent::{HeaderRule, PrivateLink};
 use pico_core::internal::capture::CaptureOptions;
 use pico_core::internal::login::AllowList;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Reason, Wall};
 use pico_sim::laws::passwords::{basic, rule};
@@ -249,7 +249,7 @@ fn secrets_reach_neither_the_service_nor_the_log_nor_the_inspector() {
     assert!(served.request.contains("cookie: a=1; b=2\r\n"), "{served:?}");
     let shown = site.inspect(3);
     assert!(shown.iter().map(|it| &it["status"]).eq(&[303, 403, 200]), "{shown:?}");
-    let all = format!("{} {:?} {shown:?} {:?}", served.request, site.events(), site.rig.notes);
+    let all = format!("{} {:?} {shown:?} {:?}", served.request, site.events(), site.rig.log_events);
     assert!(all.contains("/pico/v1/link") && !all.contains(KEY) && !all.contains(SECRET), "{all}");
 }
 
@@ -261,7 +261,7 @@ fn key_of_a_mangled_link_reaches_neither_the_service_nor_the_log_nor_the_inspect
         let refused = site.ask("GET", &format!("{start}{KEY}"), &[COOKIE, &referer]);
         assert!(refused.head.status == 403 && refused.request.is_empty(), "{refused:?}");
     }
-    let all = format!("{:?} {:?}", site.inspect(4), site.rig.notes);
+    let all = format!("{:?} {:?}", site.inspect(4), site.rig.log_events);
     assert!(!all.contains(KEY), "{all}");
 }
 
@@ -351,7 +351,7 @@ fn link_is_exempt_from_paths_but_not_from_networks() {
     assert_eq!(site.ask("GET", LINK, &[near]).head.status, 303);
     assert_eq!(site.status("GET", &[near, COOKIE]), 404);
     assert_eq!(site.ask("GET", "/docs/a", &[near]).head.status, 403);
-    assert!(!format!("{:?}", site.rig.notes).contains(KEY));
+    assert!(!format!("{:?}", site.rig.log_events).contains(KEY));
 }
 
 #[test]
@@ -369,10 +369,11 @@ fn allow_list_admits_only_listed_users_whom_the_node_has_verified() {
         assert!(request.contains(line), "{request}");
     }
     assert!(!request.contains("admins") && !request.contains("pico"), "{request}");
-    let user =
-        |note: &Note| if let Note::Request(it) = note { Some(it.subject.clone()) } else { None };
+    let user = |event: &LogEvent| {
+        if let LogEvent::Request(it) = event { Some(it.subject.clone()) } else { None }
+    };
     let users = [None, Some("2".to_owned()), Some("ann@example.com".to_owned())];
-    assert_eq!(site.rig.notes.iter().filter_map(user).collect::<Vec<_>>(), users);
+    assert_eq!(site.rig.log_events.iter().filter_map(user).collect::<Vec<_>>(), users);
     assert_eq!(site.inspect(3)[2]["user"], "ann@example.com");
 }
 
@@ -410,10 +411,16 @@ fn allow_list_opens_no_tunnel_to_a_node_without_login() {
             node.pump(&mut rig);
             assert!(rig.closed.contains(&node.conn));
         }
-        let is_it =
-            |it: &Note| matches!(it, Note::Rejected { code, .. } if code == "login_unsupported");
-        assert!(rig.done && rig.agent.failed() && rig.notes.iter().any(is_it), "{:?}", rig.notes);
-        assert!(!rig.notes.iter().any(|note| matches!(note, Note::Online { .. })));
+        let is_it = |it: &LogEvent| {
+            matches!(it, LogEvent::Rejected { code, .. }
+                if code == "login_unsupported")
+        };
+        assert!(
+            rig.done && rig.agent.failed() && rig.log_events.iter().any(is_it),
+            "{:?}",
+            rig.log_events
+        );
+        assert!(!rig.log_events.iter().any(|event| matches!(event, LogEvent::Online { .. })));
     }
 }
 
@@ -497,7 +504,9 @@ fn preflight_passes_on_request_and_reveals_only_cors_headers() {
             assert!(more.iter().all(|it| !passed.request.contains(&it.to_lowercase())));
             assert_eq!(passed.header("access-control-allow-origin"), "*");
             assert_eq!((passed.head.fields.len(), &*passed.body), (1, ""));
-            let Some(Note::Request(logged)) = site.rig.notes.last() else { panic!("not logged") };
+            let Some(LogEvent::Request(logged)) = site.rig.log_events.last() else {
+                panic!("not logged")
+            };
             assert_eq!(
                 (logged.status, logged.reason, site.rig.agent.calls()),
                 (200, None::<Reason>, 0)

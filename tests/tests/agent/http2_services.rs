@@ -10,7 +10,7 @@ use pico_core::host::{Input, Wire};
 use pico_core::http1::Cause;
 use pico_core::http2::{StreamId, server};
 use pico_core::id::{self, ConnId};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason, Seed};
 use std::sync::Arc;
@@ -319,8 +319,11 @@ fn service_without_http2_support_is_reported() {
     rig.receive(local, b"HTTP/1.1 400 Bad Request\r\nConnection: close\r\n\r\n");
     node.pump(&mut rig);
     assert_eq!(node.heard(asked), ["BadResponse true"]);
-    let named = |note: &Note| matches!(note, Note::BadResponse { defect, .. } if defect.cause == Cause::NoHttp2);
-    assert!(rig.take_notes().iter().any(named));
+    let named = |event: &LogEvent| {
+        matches!(event, LogEvent::BadResponse { defect, .. }
+            if defect.cause == Cause::NoHttp2)
+    };
+    assert!(rig.take_log_events().iter().any(named));
 }
 
 #[test]

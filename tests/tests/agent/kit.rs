@@ -11,7 +11,7 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::{AskId, ConnId, StreamId};
 use pico_core::internal::host::Recipient;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::routing::EndpointId;
 use pico_core::rpc::{self, StreamEvent};
 use pico_core::{Instant, Limits, Machine as _, Seed, http1, tunnel, ws};
@@ -28,7 +28,7 @@ pub const SERVICE: u16 = 3000;
 pub struct Rig {
     pub agent: AgentMachine,
     pub now: Instant,
-    pub notes: Vec<Note>,
+    pub log_events: Vec<LogEvent>,
     pub dials: VecDeque<(ConnId, SocketAddr)>,
     pub asks: VecDeque<(AskId, String)>,
     pub checks: Vec<PasswordCheck>,
@@ -80,7 +80,7 @@ impl Rig {
         let mut rig = Self {
             agent,
             now: Instant::ZERO,
-            notes: Vec::new(),
+            log_events: Vec::new(),
             dials: VecDeque::new(),
             asks: VecDeque::new(),
             checks: Vec::new(),
@@ -120,7 +120,7 @@ impl Rig {
                 Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
                     panic!("unexpected action from an agent")
                 }
-                Action::Note(note) => self.notes.push(note),
+                Action::Note(event) => self.log_events.push(event),
                 Action::Done => self.done = true,
             }
         }
@@ -209,16 +209,19 @@ impl Rig {
         String::from_utf8_lossy(&self.out.remove(&conn).unwrap_or_default()).into_owned()
     }
 
-    pub fn take_notes(&mut self) -> Vec<Note> {
-        std::mem::take(&mut self.notes)
+    pub fn take_log_events(&mut self) -> Vec<LogEvent> {
+        std::mem::take(&mut self.log_events)
     }
 
     /// Completes the next dial to the server, and brings the tunnel online.
     pub fn online(&mut self) -> Node {
         let mut node = self.reach(0);
         node.pump(self);
-        let online = |note: &Note| matches!(note, Note::Online { .. });
-        assert!(self.take_notes().iter().any(online), "the agent is online after the first ping");
+        let online = |event: &LogEvent| matches!(event, LogEvent::Online { .. });
+        assert!(
+            self.take_log_events().iter().any(online),
+            "the agent is online after the first ping"
+        );
         node
     }
 

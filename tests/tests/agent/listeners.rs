@@ -6,7 +6,7 @@ use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, EndpointRule};
 use pico_core::host::Input;
 use pico_core::id::{ConnId, StreamId};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Limits, Machine as _};
 use std::time::Duration;
 
@@ -46,7 +46,9 @@ fn an_added_listener_registers_its_endpoint_and_serves_calls() {
     add(&mut rig, 7, "shop", "127.0.0.1");
     let mut node = rig.reach(0);
     node.pump(&mut rig);
-    assert!(matches!(&rig.notes[..], [Note::Online { endpoint, .. }] if endpoint == "shop"));
+    assert!(
+        matches!(&rig.log_events[..], [LogEvent::Online { endpoint, .. }] if endpoint == "shop")
+    );
     let (stream, local) = call(&mut rig, &mut node);
     answered(&mut rig, &mut node, local, stream);
 }
@@ -68,7 +70,7 @@ fn a_removed_listener_finishes_its_calls_and_leaves_the_others_alone() {
     answered(&mut rig, &mut b, pooled, stream);
     rig.pass([&mut b], 120);
     assert!(!b.peer_drains && !b.closed && !rig.done && rig.dials.is_empty());
-    assert_eq!(rig.notes, []);
+    assert_eq!(rig.log_events, []);
 }
 
 #[test]

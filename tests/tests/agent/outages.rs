@@ -5,7 +5,7 @@
 use crate::agent::kit::{Node, Rig, SERVER, SERVICE, data, pooled, settings, up};
 use pico_core::host::{Host as _, Input, Notice};
 use pico_core::id::{ConnId, StreamId};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Limits, rpc};
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ fn congested_tunnel_is_kept_and_causes_only_one_dial() {
         rig.wait(Duration::from_secs(17));
         assert!(rig.dials.is_empty() && !node.peer_drains);
     }
-    assert!(matches!(rig.notes[..], [Note::Online { .. }]), "{:?}", rig.notes);
+    assert!(matches!(rig.log_events[..], [LogEvent::Online { .. }]), "{:?}", rig.log_events);
 }
 
 #[test]
@@ -100,7 +100,7 @@ fn session_survives_an_outage_while_the_listener_is_offline() {
     rig.stuck.push(node.conn);
     rig.receive(local, b"ping");
     rig.wait(Duration::from_secs(20));
-    assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Offline { .. }]));
     rig.wait(Duration::from_secs(170));
     let stale = node.call(&mut rig, "POST", &[], true);
     rig.stuck.clear();
@@ -113,7 +113,7 @@ fn session_survives_an_outage_while_the_listener_is_offline() {
     let mut new = rig.online();
     rig.lose(local);
     rig.pass([&mut node, &mut new], 3);
-    assert!(node.closed && rig.notes.is_empty() && rig.agent.retired_tunnels().is_empty());
+    assert!(node.closed && rig.log_events.is_empty() && rig.agent.retired_tunnels().is_empty());
 }
 
 #[test]
@@ -141,9 +141,12 @@ fn move_that_a_quota_refuses_is_abandoned_until_a_node_joins() {
     refuse_move(&mut rig, &mut node);
     rig.pass([&mut node], 300);
     assert!(rig.dials.is_empty() && !node.peer_drains);
-    assert!(matches!(rig.take_notes()[..], [Note::Moving { .. }, Note::Online { .. }]));
+    assert!(matches!(
+        rig.take_log_events()[..],
+        [LogEvent::Moving { .. }, LogEvent::Online { .. }]
+    ));
     node.rpc(&mut rig, rpc::Input::Nodes(2));
-    assert!(matches!(rig.take_notes()[..], [Note::Moving { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Moving { .. }]));
 }
 
 #[test]

@@ -7,7 +7,7 @@ use crate::agent::kit::{Rig, settings};
 use pico_core::agent::{Options, Proxy};
 use pico_core::host::{Fault, Input, Wire};
 use pico_core::id::ConnId;
-use pico_core::note::{Note, ProxyError, Why};
+use pico_core::log_event::{DisconnectReason, LogEvent, ProxyError};
 use std::time::Duration;
 
 /// The error for a proxy that rejects the credentials.
@@ -46,9 +46,11 @@ fn rejected_proxy_password_is_retried_with_one_backoff_for_all_endpoints() {
         assert_eq!(now, promised);
         shown.push(now);
         refuse(&mut rig);
-        let notes = rig.take_notes();
-        let [Note::Offline { why: Why::Fault(UNAUTHORIZED), retry, .. }] = notes[..] else {
-            panic!("expected exactly one event: {notes:?}");
+        let log_events = rig.take_log_events();
+        let [LogEvent::Offline { why: DisconnectReason::Fault(UNAUTHORIZED), retry, .. }] =
+            log_events[..]
+        else {
+            panic!("expected exactly one event: {log_events:?}");
         };
         promised = now + retry.as_secs();
     }

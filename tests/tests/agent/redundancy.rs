@@ -4,7 +4,7 @@
 
 use crate::agent::kit::{self, Node, Rig, SERVER, settings};
 use pico_core::host::Input;
-use pico_core::note::{Note, Why};
+use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::rpc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ fn at_one_of_two() -> (Rig, Node) {
     let mut rig = Rig::new(settings(&["a"]));
     let mut first = rig.reach(1);
     first.pump(&mut rig);
-    assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Online { .. }]));
     pass(&mut rig, &mut first, 60);
     assert_eq!(rig.dials.len(), 0, "no other node has been announced");
     first.rpc(&mut rig, rpc::Input::Nodes(2));
@@ -35,7 +35,7 @@ fn at_two() -> (Rig, Node, Node) {
     let (mut rig, first) = at_one_of_two();
     let mut second = rig.reach(2);
     second.pump(&mut rig);
-    assert!(matches!(rig.take_notes()[..], [Note::TunnelUp { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::TunnelUp { .. }]));
     second.rpc(&mut rig, rpc::Input::Nodes(2));
     (rig, first, second)
 }
@@ -44,8 +44,8 @@ fn at_two() -> (Rig, Node, Node) {
 fn an_endpoint_stays_online_when_one_of_two_nodes_dies() {
     let (mut rig, first, mut second) = at_two();
     rig.lose(first.conn);
-    let notes = rig.take_notes();
-    let [Note::TunnelDown { node, .. }] = &notes[..] else { panic!("{notes:?}") };
+    let log_events = rig.take_log_events();
+    let [LogEvent::TunnelDown { node, .. }] = &log_events[..] else { panic!("{log_events:?}") };
     assert_eq!(node, "node");
     let call = second.call(&mut rig, "GET", &[], true);
     rig.dialed(kit::SERVICE);
@@ -53,7 +53,7 @@ fn an_endpoint_stays_online_when_one_of_two_nodes_dies() {
     rig.redial();
     let mut third = rig.reach(3);
     third.pump(&mut rig);
-    assert!(matches!(rig.take_notes()[..], [Note::TunnelUp { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::TunnelUp { .. }]));
 }
 
 #[test]
@@ -73,9 +73,9 @@ fn duplicate_tunnel_to_the_same_node_is_closed_before_hello_and_retried() {
     }
     assert!(waits[..2].iter().all(|wait| *wait <= Duration::from_secs(5)), "{waits:?}");
     assert!(waits.iter().any(|wait| *wait > Duration::from_secs(30)), "{waits:?}");
-    assert_eq!(rig.take_notes(), [], "duplicate tunnels are not logged");
+    assert_eq!(rig.take_log_events(), [], "duplicate tunnels are not logged");
     rig.reach(2).pump(&mut rig);
-    assert!(matches!(rig.take_notes()[..], [Note::TunnelUp { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::TunnelUp { .. }]));
 }
 
 #[test]
@@ -99,19 +99,22 @@ fn offline_endpoint_dials_one_tunnel_at_a_time() {
     let (mut rig, first, second) = at_two();
     rig.lose(first.conn);
     rig.lose(second.conn);
-    let notes = rig.take_notes();
-    assert!(matches!(notes[..], [Note::TunnelDown { .. }, Note::Offline { .. }]), "{notes:?}");
+    let log_events = rig.take_log_events();
+    assert!(
+        matches!(log_events[..], [LogEvent::TunnelDown { .. }, LogEvent::Offline { .. }]),
+        "{log_events:?}"
+    );
     for _ in 0..8 {
         rig.redial();
         assert_eq!(rig.dials.len(), 1);
         let conn = rig.dialed(SERVER);
         rig.refuse(conn);
-        assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
+        assert!(matches!(rig.take_log_events()[..], [LogEvent::Offline { .. }]));
     }
     rig.redial();
     let mut back = rig.reach(1);
     back.pump(&mut rig);
-    assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Online { .. }]));
     back.rpc(&mut rig, rpc::Input::Nodes(2));
     rig.redial();
 }
@@ -121,13 +124,19 @@ fn endpoint_that_was_online_keeps_retrying_after_refusals() {
     const NO: &str = "HTTP/1.1 403 No\r\nContent-Length: 20\r\n\r\n{\"code\":\"forbidden\"}";
     let (mut rig, first) = at_one_of_two();
     rig.answer(NO);
-    assert!(matches!(rig.take_notes()[..], [Note::TunnelDown { why: Why::Status(403), .. }]));
+    assert!(matches!(
+        rig.take_log_events()[..],
+        [LogEvent::TunnelDown { why: DisconnectReason::Status(403), .. }]
+    ));
     rig.lose(first.conn);
-    assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Offline { .. }]));
     for status in ["400", "401", "403"] {
         rig.redial();
         rig.answer(&NO.replace("403", status));
-        assert!(matches!(rig.take_notes()[..], [Note::Offline { why: Why::Status(_), .. }]));
+        assert!(matches!(
+            rig.take_log_events()[..],
+            [LogEvent::Offline { why: DisconnectReason::Status(_), .. }]
+        ));
     }
     rig.redial();
     rig.online();
@@ -138,7 +147,7 @@ fn agent_leaves_a_draining_node_without_a_replacement_if_another_tunnel_is_up() 
     let (mut rig, mut first, mut second) = at_two();
     second.rpc(&mut rig, rpc::Input::Nodes(1));
     first.rpc(&mut rig, rpc::Input::Drain);
-    assert!(matches!(rig.take_notes()[..], [Note::Moving { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Moving { .. }]));
     rig.wait(Duration::from_secs(6));
     first.pump(&mut rig);
     assert!(first.peer_drains, "the second tunnel makes a replacement unnecessary");
@@ -179,7 +188,7 @@ fn next_address_is_dialed_after_one_second_without_a_response() {
         node.pump(&mut rig);
         pass(&mut rig, &mut node, 30);
         assert!(rig.closed.contains(&silent));
-        assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
+        assert!(matches!(rig.take_log_events()[..], [LogEvent::Online { .. }]));
     }
 }
 
@@ -190,14 +199,14 @@ fn racing_two_addresses_of_one_node_keeps_one_tunnel() {
         rig.wait(Duration::from_secs(1));
         let mut first = rig.reach(instance);
         first.pump(&mut rig);
-        assert!(matches!(rig.take_notes()[..], [Note::Online { .. }]));
+        assert!(matches!(rig.take_log_events()[..], [LogEvent::Online { .. }]));
         for _ in 0..2 {
             let mut same = rig.reach(instance);
             same.pump(&mut rig);
             assert!(rig.closed.contains(&same.conn));
         }
         pass(&mut rig, &mut first, 600);
-        assert_eq!((rig.dials.len(), rig.take_notes()), (0, Vec::new()));
+        assert_eq!((rig.dials.len(), rig.take_log_events()), (0, Vec::new()));
     }
 }
 
@@ -212,7 +221,10 @@ fn refusal_at_one_address_is_not_fatal_if_another_address_accepts() {
     first.rpc(&mut rig, rpc::Input::Nodes(2));
     pass(&mut rig, &mut first, 2);
     rig.reach(2).pump(&mut rig);
-    assert!(matches!(rig.take_notes()[..], [Note::Online { .. }, Note::TunnelUp { .. }]));
+    assert!(matches!(
+        rig.take_log_events()[..],
+        [LogEvent::Online { .. }, LogEvent::TunnelUp { .. }]
+    ));
 }
 
 #[test]
@@ -221,13 +233,13 @@ fn unresponsive_addresses_get_two_concurrent_attempts_and_the_reported_backoff()
     let mut waits = Vec::new();
     for _ in 0..12 {
         let (step, mut most) = (Duration::from_millis(10), 0);
-        while rig.notes.is_empty() {
+        while rig.log_events.is_empty() {
             rig.wait(step);
             resolve(&mut rig);
             most = most.max(rig.dials.len());
         }
-        let notes = rig.take_notes();
-        let [Note::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
+        let log_events = rig.take_log_events();
+        let [LogEvent::Offline { retry, .. }] = log_events[..] else { panic!("{log_events:?}") };
         assert_eq!(most, 2);
         rig.wait(retry.saturating_sub(step));
         resolve(&mut rig);
@@ -248,7 +260,7 @@ fn no_third_attempt_starts_while_the_second_is_pending() {
     rig.connect(second);
     rig.lose(first);
     rig.wait(half * 2);
-    assert_eq!((rig.dials.len(), rig.take_notes()), (0, Vec::new()));
+    assert_eq!((rig.dials.len(), rig.take_log_events()), (0, Vec::new()));
     rig.lose(second);
-    assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
+    assert!(matches!(rig.take_log_events()[..], [LogEvent::Offline { .. }]));
 }

@@ -5,7 +5,7 @@
 use crate::agent::kit::{Rig, SERVER, SERVICE, settings};
 use pico_core::agent::BearerToken;
 use pico_core::host::{Fault, Input};
-use pico_core::note::{Note, Why};
+use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::rpc;
 use proptest::prelude::*;
 use std::time::Duration;
@@ -40,10 +40,10 @@ fn public_urls_are_logged_once_online_and_on_each_change() {
     for list in [&["https://a.x"][..], &["https://a.x"], &["https://b.x", "https://a.x"], &[]] {
         node.rpc(&mut rig, rpc::Input::Urls(urls(list)));
     }
-    let notes = rig.take_notes();
-    assert!(matches!(notes[0], Note::Online { .. }), "{notes:?}");
-    let told = notes[1..].iter().map(|note| {
-        let Note::PublicUrls { urls, .. } = note else { panic!("{note:?}") };
+    let log_events = rig.take_log_events();
+    assert!(matches!(log_events[0], LogEvent::Online { .. }), "{log_events:?}");
+    let told = log_events[1..].iter().map(|event| {
+        let LogEvent::PublicUrls { urls, .. } = event else { panic!("{event:?}") };
         urls.join(" ")
     });
     assert_eq!(told.collect::<Vec<_>>(), ["https://a.x", "https://b.x https://a.x", ""]);
@@ -69,12 +69,14 @@ fn permanent_refusals_stop_the_listener_and_temporary_ones_are_retried() {
         rig.answer(&format!("HTTP/1.1 {status} No\r\nContent-Length: {length}\r\n\r\n{body}"));
         assert_eq!(rig.done, ends, "{status}");
         assert_eq!(rig.agent.failed(), ends, "{status}");
-        let notes = rig.take_notes();
-        match &notes[..] {
-            [Note::Rejected { endpoint, status: told, code, .. }] if ends => {
+        let log_events = rig.take_log_events();
+        match &log_events[..] {
+            [LogEvent::Rejected { endpoint, status: told, code, .. }] if ends => {
                 assert_eq!((&endpoint[..], *told, &code[..]), ("a", status, "forbidden"));
             }
-            [Note::Offline { why, .. }] if !ends => assert_eq!(*why, Why::Status(status)),
+            [LogEvent::Offline { why, .. }] if !ends => {
+                assert_eq!(*why, DisconnectReason::Status(status))
+            }
             other => panic!("{status}: {other:?}"),
         }
     }
@@ -90,8 +92,14 @@ fn refusal_without_a_complete_error_code_is_retried() {
             "lost" => rig.lose(conn),
             _ => rig.wait(Duration::from_secs(10)),
         }
-        let notes = rig.take_notes();
-        assert!(matches!(notes[..], [Note::Offline { why: Why::Status(401), .. }]), "{notes:?}");
+        let log_events = rig.take_log_events();
+        assert!(
+            matches!(
+                log_events[..],
+                [LogEvent::Offline { why: DisconnectReason::Status(401), .. }]
+            ),
+            "{log_events:?}"
+        );
         assert!(!rig.done, "{how}");
     }
 }
@@ -113,18 +121,20 @@ fn refusal_is_permanent_only_if_its_body_has_picos_error_format() {
 
 #[test]
 fn denial_by_a_gateway_is_reported_as_a_proxy_error_with_the_usual_backoff() {
-    use pico_core::note::ProxyError;
+    use pico_core::log_event::ProxyError;
     for status in [401, 403] {
-        let by_gateway = Why::Fault(Fault::Proxy(ProxyError::Status(status)));
+        let by_gateway = DisconnectReason::Fault(Fault::Proxy(ProxyError::Status(status)));
         for (body, expected) in
-            [("<html>", by_gateway), (r#"{"code":"forbidden"}"#, Why::Status(status))]
+            [("<html>", by_gateway), (r#"{"code":"forbidden"}"#, DisconnectReason::Status(status))]
         {
             let mut options = settings(&["a"]);
             (options.report_gateways, options.fresh_tokens) = (true, true);
             let (mut rig, length) = (Rig::new(options), body.len());
             rig.answer(&format!("HTTP/1.1 {status} No\r\nContent-Length: {length}\r\n\r\n{body}"));
-            let notes = rig.take_notes();
-            let [Note::Offline { why, retry, .. }] = notes[..] else { panic!("{notes:?}") };
+            let log_events = rig.take_log_events();
+            let [LogEvent::Offline { why, retry, .. }] = log_events[..] else {
+                panic!("{log_events:?}")
+            };
             assert_eq!(why, expected);
             assert!(retry < Duration::from_secs(1));
         }
@@ -136,7 +146,7 @@ fn one_refused_listener_does_not_stop_the_others() {
     let mut rig = Rig::new(settings(&["a", "b"]));
     rig.answer("HTTP/1.1 403 No\r\nContent-Length: 20\r\n\r\n{\"code\":\"forbidden\"}");
     assert!(!rig.done);
-    rig.take_notes();
+    rig.take_log_events();
     let mut node = rig.online();
     rig.drain();
     node.pump(&mut rig);
@@ -159,17 +169,20 @@ fn addresses_are_tried_in_order_and_resolved_again_when_all_fail() {
         let conn = rig.dialed(SERVER);
         rig.refuse(conn);
     }
-    assert_eq!(rig.notes, [], "the second address is still to be tried");
+    assert_eq!(rig.log_events, [], "the second address is still to be tried");
     let (first, second) = (rig.dialed(SERVER), rig.dialed(SERVER));
     rig.refuse(first);
     rig.wait(Duration::from_secs(5));
     assert!(rig.closed.contains(&second), "a dial that takes too long is dropped");
-    let why: Vec<_> = rig.take_notes();
-    let Note::Offline { server, why: Why::Fault(Fault::Refused), .. } = &why[0] else {
+    let why: Vec<_> = rig.take_log_events();
+    let LogEvent::Offline { server, why: DisconnectReason::Fault(Fault::Refused), .. } = &why[0]
+    else {
         panic!("{why:?}")
     };
     assert_eq!(server, "10.0.0.1:8002", "the address that was tried last");
-    let timed = |n: &Note| matches!(n, Note::Offline { why: Why::Fault(Fault::TimedOut), .. });
+    let timed = |n: &LogEvent| {
+        matches!(n, LogEvent::Offline { why: DisconnectReason::Fault(Fault::TimedOut), .. })
+    };
     assert!(why.iter().any(timed), "{why:?}");
     rig.wait(Duration::from_secs(1));
     assert!(!rig.asks.is_empty(), "the name is resolved again");
@@ -182,8 +195,10 @@ fn dns_timeout_counts_as_a_failed_attempt() {
     let mut rig = Rig::new(settings);
     let (ask, _) = rig.asks.pop_front().unwrap();
     rig.wait(Duration::from_secs(5));
-    let notes = rig.take_notes();
-    let [Note::Offline { service, server, .. }] = &notes[..] else { panic!("{notes:?}") };
+    let log_events = rig.take_log_events();
+    let [LogEvent::Offline { service, server, .. }] = &log_events[..] else {
+        panic!("{log_events:?}")
+    };
     assert_eq!((&**service, &**server), (&*place(SERVICE), &*format!("pico.test:{SERVER}")));
     rig.input(Input::Resolved { ask, result: Ok(vec!["10.0.0.1:8002".parse().unwrap()]) });
     assert!(rig.dials.is_empty(), "a late DNS answer is ignored");
@@ -198,9 +213,12 @@ fn handshake_with_a_silent_server_times_out() {
     rig.connect(conn);
     rig.wait(Duration::from_secs(10));
     assert!(rig.closed.contains(&conn));
-    let notes = rig.take_notes();
-    let timed = Why::Fault(Fault::TimedOut);
-    assert!(matches!(notes[..], [Note::Offline { why, .. }] if why == timed), "{notes:?}");
+    let log_events = rig.take_log_events();
+    let timed = DisconnectReason::Fault(Fault::TimedOut);
+    assert!(
+        matches!(log_events[..], [LogEvent::Offline { why, .. }] if why == timed),
+        "{log_events:?}"
+    );
 }
 
 #[test]
@@ -208,7 +226,11 @@ fn a_silent_node_is_noticed_by_the_heartbeat() {
     let mut rig = Rig::new(settings(&["a"]));
     rig.online();
     rig.wait(Duration::from_secs(40));
-    assert!(rig.notes.iter().any(|note| matches!(note, Note::Offline { .. })), "{:?}", rig.notes);
+    assert!(
+        rig.log_events.iter().any(|event| matches!(event, LogEvent::Offline { .. })),
+        "{:?}",
+        rig.log_events
+    );
     assert!(!rig.dials.is_empty());
 }
 
@@ -233,7 +255,7 @@ fn calls_finish_on_a_draining_node_while_a_new_tunnel_opens() {
     assert_eq!(old.heard(call), ["200", "hi."]);
     rig.input(Input::Eof { conn: old.conn });
     rig.lose(old.conn);
-    assert_eq!(rig.take_notes(), [], "closing the old tunnel is not logged");
+    assert_eq!(rig.take_log_events(), [], "closing the old tunnel is not logged");
     new.call(&mut rig, "GET", &[], true);
     assert_eq!(
         rig.text(local).matches("GET ").count(),
@@ -256,7 +278,7 @@ fn old_tunnel_drains_only_after_its_replacement_has_had_time_to_propagate() {
     }
     assert!(!old.peer_drains, "there is no replacement tunnel yet");
     rig.redial();
-    rig.take_notes();
+    rig.take_log_events();
     let mut new = rig.online();
     let call = old.call(&mut rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
@@ -274,7 +296,7 @@ fn old_tunnel_drains_only_after_its_replacement_has_had_time_to_propagate() {
     old.pump(&mut rig);
     assert_eq!(old.heard(call), ["200", "hi."]);
     assert!(old.closed && !new.peer_drains);
-    assert_eq!(rig.take_notes(), [], "closing the old tunnel is not logged");
+    assert_eq!(rig.take_log_events(), [], "closing the old tunnel is not logged");
 }
 
 #[test]
@@ -290,8 +312,8 @@ fn old_tunnel_to_a_draining_node_is_kept_while_its_replacement_is_down() {
     assert!(!old.peer_drains && !rig.closed.contains(&old.conn));
 }
 
-fn moving() -> Note {
-    Note::Moving { endpoint: "a".into(), service: place(SERVICE), node: "node".into() }
+fn moving() -> LogEvent {
+    LogEvent::Moving { endpoint: "a".into(), service: place(SERVICE), node: "node".into() }
 }
 
 /// Formats a loopback address as it appears in the agent's events.
@@ -320,9 +342,9 @@ fn reconnects_during_a_node_drain_are_paced_and_not_logged_as_an_outage() {
             asked += 1;
         }
         assert!((4..=6).contains(&asked), "{asked} times");
-        assert_eq!(rig.take_notes(), [moving()], "the old tunnel keeps the endpoint online");
+        assert_eq!(rig.take_log_events(), [moving()], "the old tunnel keeps the endpoint online");
         rig.lose(node.conn);
-        assert!(matches!(rig.take_notes()[..], [Note::Offline { .. }]));
+        assert!(matches!(rig.take_log_events()[..], [LogEvent::Offline { .. }]));
     }
 }
 
@@ -339,9 +361,10 @@ fn next_address_is_tried_immediately_after_a_503() {
     assert_eq!(rig.dials.front().unwrap().1.ip().to_string(), "10.0.0.1", "the other address");
     rig.answer(DRAINING);
     assert_eq!((rig.now, rig.dials.len()), (begun, 0));
-    let notes = rig.take_notes();
-    let [Note::Offline { why: Why::Status(503), retry, .. }] = notes[..] else {
-        panic!("{notes:?}")
+    let log_events = rig.take_log_events();
+    let [LogEvent::Offline { why: DisconnectReason::Status(503), retry, .. }] = log_events[..]
+    else {
+        panic!("{log_events:?}")
     };
     assert!(retry >= Duration::from_secs(1));
 }
@@ -371,11 +394,12 @@ fn retry_after_from_one_address_is_honored_when_the_next_address_fails() {
         fail(&mut rig);
         // An unanswered dial times out within 5 s.
         rig.wait(Duration::from_secs(5));
-        let notes = rig.take_notes();
-        let [Note::Offline { why: Why::Fault(_), retry, .. }] = notes[..] else {
-            panic!("{notes:?}")
+        let log_events = rig.take_log_events();
+        let [LogEvent::Offline { why: DisconnectReason::Fault(_), retry, .. }] = log_events[..]
+        else {
+            panic!("{log_events:?}")
         };
-        assert!(retry >= Duration::from_secs(4), "{notes:?}");
+        assert!(retry >= Duration::from_secs(4), "{log_events:?}");
     }
 }
 
@@ -387,8 +411,10 @@ fn retry_after_is_honored_with_bounded_backoff_and_ignored_if_invalid() {
         let wait = |_| {
             rig.redial();
             rig.answer(&answer);
-            let notes = rig.take_notes();
-            let [Note::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
+            let log_events = rig.take_log_events();
+            let [LogEvent::Offline { retry, .. }] = log_events[..] else {
+                panic!("{log_events:?}")
+            };
             retry.as_millis()
         };
         (0..5).map(wait).collect::<Vec<_>>()
@@ -410,10 +436,10 @@ fn losing_a_draining_tunnel_does_not_change_the_scheduled_reconnect() {
     let mut old = rig.online();
     old.rpc(&mut rig, rpc::Input::Drain);
     let told = rig.now;
-    assert_eq!(rig.take_notes(), [moving()]);
+    assert_eq!(rig.take_log_events(), [moving()]);
     rig.lose(old.conn);
-    let notes = rig.take_notes();
-    let [Note::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
+    let log_events = rig.take_log_events();
+    let [LogEvent::Offline { retry, .. }] = log_events[..] else { panic!("{log_events:?}") };
     assert!(rig.dials.is_empty());
     rig.redial();
     assert_eq!(rig.now, told + retry, "the agent redials at the reported time");
@@ -429,8 +455,8 @@ proptest! {
         for _ in 0..14 {
             let conn = rig.dialed(SERVER);
             rig.refuse(conn);
-            let notes = rig.take_notes();
-            let [Note::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
+            let notes = rig.take_log_events();
+            let [LogEvent::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
             prop_assert!(retry <= cap, "{retry:?} of at most {cap:?}");
             if let Some(early) = retry.checked_sub(Duration::from_nanos(1)) {
                 rig.wait(early);
@@ -456,8 +482,8 @@ proptest! {
         }
         rig.wait(Duration::from_millis(held_ms % 1000));
         rig.lose(node.conn);
-        let notes = rig.take_notes();
-        let [.., Note::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
+        let notes = rig.take_log_events();
+        let [.., LogEvent::Offline { retry, .. }] = notes[..] else { panic!("{notes:?}") };
         let cap = if held_ms >= 10_000 { 100 } else { 15_000 };
         prop_assert!(retry <= Duration::from_millis(cap));
     }
@@ -473,8 +499,8 @@ fn jittered_backoff_gets_close_to_its_cap() {
             rig.redial();
         }
         let mut longest = Duration::ZERO;
-        for note in rig.take_notes() {
-            if let Note::Offline { retry, .. } = note {
+        for event in rig.take_log_events() {
+            if let LogEvent::Offline { retry, .. } = event {
                 longest = longest.max(retry);
             }
         }
@@ -489,9 +515,11 @@ fn a_reset_after_an_unanswered_ping_is_reported_as_a_timeout() {
         let (mut rig, node) = crate::agent::kit::up();
         rig.wait(Duration::from_secs(seconds));
         rig.lose(node.conn);
-        let notes = rig.take_notes();
-        let is_expected =
-            |note| matches!(note, &Note::Offline { why, .. } if why == Why::Fault(fault));
-        assert!(notes.iter().any(is_expected), "{notes:?}");
+        let log_events = rig.take_log_events();
+        let is_expected = |event| {
+            matches!(event, &LogEvent::Offline { why, .. }
+                if why == DisconnectReason::Fault(fault))
+        };
+        assert!(log_events.iter().any(is_expected), "{log_events:?}");
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::agent::kit::{Node, Rig, SERVICE, answered, data, settings};
 use pico_core::id::{ConnId, StreamId};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
 use std::time::Duration;
@@ -28,8 +28,8 @@ fn logged_post() -> (Rig, Node, ConnId, StreamId) {
 fn an_abandoned_call_is_logged_as_canceled() {
     let (mut rig, mut node, _, call) = logged_post();
     node.say(&mut rig, call, StreamEvent::Reset(Reset { reason: Reason::Closed, started: true }));
-    let notes = rig.take_notes();
-    let [Note::Request(request)] = &notes[..] else { panic!("{notes:?}") };
+    let log_events = rig.take_log_events();
+    let [LogEvent::Request(request)] = &log_events[..] else { panic!("{log_events:?}") };
     assert_eq!((request.bytes_in, request.reason), (3, Some(Reason::Canceled)));
 }
 
@@ -48,9 +48,11 @@ fn response_over_the_nodes_header_limits_is_logged_as_failed_with_the_cause() {
             rig.receive(local, format!("HTTP/1.1 {answer}").as_bytes());
             node.pump(&mut rig);
             assert_eq!(node.heard(call).last().unwrap(), "BadResponse true");
-            let notes = rig.take_notes();
-            let [Note::BadResponse { defect, .. }, Note::Request(request)] = &notes[..] else {
-                panic!("{answer:.20}: {notes:?}")
+            let log_events = rig.take_log_events();
+            let [LogEvent::BadResponse { defect, .. }, LogEvent::Request(request)] =
+                &log_events[..]
+            else {
+                panic!("{answer:.20}: {log_events:?}")
             };
             assert!(defect.to_string().contains("proxy.limit.head"), "{defect}");
             let status = if answer.contains("chunked") { 200 } else { 0 };
@@ -64,8 +66,8 @@ fn finished_call_is_logged_when_request_logging_is_enabled() {
     let (mut rig, mut node, local, call) = logged_post();
     rig.wait(Duration::from_millis(8));
     answered(&mut rig, &mut node, local, call);
-    let notes = rig.take_notes();
-    let [Note::Request(request)] = &notes[..] else { panic!("{notes:?}") };
+    let log_events = rig.take_log_events();
+    let [LogEvent::Request(request)] = &log_events[..] else { panic!("{log_events:?}") };
     assert_eq!((&request.method[..], &request.path[..], request.status), ("POST", "/path", 200));
     assert_eq!((request.bytes_in, request.bytes_out, request.reason), (3, 2, None));
     assert_eq!(request.took, Duration::from_millis(8));

@@ -5,7 +5,7 @@
 
 use crate::agent::kit::{OK, Rig, SERVICE, answered, data, pooled, settings, up};
 use pico_core::host::{Fault, Input};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Reason};
 use std::time::Duration;
@@ -21,12 +21,12 @@ fn unreachable_service_resets_calls_and_is_logged_once_per_outage() {
         node.pump(&mut rig);
         assert_eq!(node.heard(call), ["ServiceUnreachable false"]);
     }
-    let note = |endpoint: &str| Note::ServiceUnreachable {
+    let event = |endpoint: &str| LogEvent::ServiceUnreachable {
         endpoint: endpoint.into(),
         service: "127.0.0.1:3000".into(),
         fault: Fault::Refused,
     };
-    assert_eq!(rig.take_notes(), [note("a")]);
+    assert_eq!(rig.take_log_events(), [event("a")]);
     let call = node.call(&mut rig, "GET", &[], true);
     let local = rig.dialed(SERVICE);
     rig.connect(local);
@@ -37,7 +37,7 @@ fn unreachable_service_resets_calls_and_is_logged_once_per_outage() {
     rig.pass([&mut node], 5);
     assert!(rig.closed.contains(&local), "the dial times out");
     assert_eq!(node.heard(call), ["ServiceUnreachable false"]);
-    assert_eq!(rig.take_notes().len(), 1, "the second outage is logged");
+    assert_eq!(rig.take_log_events().len(), 1, "the second outage is logged");
 }
 
 #[test]

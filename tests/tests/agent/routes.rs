@@ -12,7 +12,7 @@ use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Fault, Host as _, Input};
 use pico_core::id::{ConnId, StreamId, WorkerId};
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{self, StreamEvent};
 use proptest::prelude::*;
 use std::time::Duration;
@@ -166,8 +166,13 @@ fn translate(route: &RouteOptions, request: (&str, &[(&str, &str)]), header: &st
     let sent = rig.text(conn);
     rig.receive(conn, format!("HTTP/1.1 204 No Content\r\n{header}\r\n\r\n").as_bytes());
     node.pump(&mut rig);
-    let is_logged = |note: &Note| matches!(note, Note::Request(it) if it.path == request.0);
-    assert!(rig.notes.iter().any(is_logged), "the log has the client's path: {:?}", rig.notes);
+    let is_logged =
+        |event: &LogEvent| matches!(event, LogEvent::Request(it) if it.path == request.0);
+    assert!(
+        rig.log_events.iter().any(is_logged),
+        "the log has the client's path: {:?}",
+        rig.log_events
+    );
     let Some((_, StreamEvent::Response { head, .. })) = node.said.pop() else {
         panic!("no response")
     };
@@ -250,8 +255,12 @@ fn dead_route_is_named_in_the_log_and_leaves_the_listener_healthy() {
         rig.pass([&mut node], 3);
         assert_eq!(node.heard(call), ["RouteUnreachable false"]);
     }
-    let services = rig.notes.iter().filter_map(|note| {
-        if let Note::ServiceUnreachable { service, .. } = note { Some(&**service) } else { None }
+    let services = rig.log_events.iter().filter_map(|event| {
+        if let LogEvent::ServiceUnreachable { service, .. } = event {
+            Some(&**service)
+        } else {
+            None
+        }
     });
     assert_eq!(services.collect::<Vec<_>>(), ["127.0.0.1:8000"]);
     let events: Vec<_> = std::iter::from_fn(|| rig.agent.poll_event()).collect();

@@ -18,7 +18,7 @@ fn offered(settings: Options) -> (Rig, Node) {
     let mut rig = Rig::new(settings);
     let mut holder = rig.reach(2);
     holder.pump(&mut rig);
-    rig.take_notes();
+    rig.take_log_events();
     holder.rpc(&mut rig, Input::Shortcut(FIRST, true));
     (rig, holder)
 }
@@ -70,7 +70,11 @@ fn refused_or_lost_shortcut_does_not_affect_the_regular_tunnel() {
     holder.rpc(&mut rig, Input::Shortcut(InstanceId(3), true));
     rig.answer("HTTP/1.1 401 No\r\nContent-Length: 26\r\n\r\n{\"code\":\"unauthenticated\"}");
     rig.pass([&mut holder], 90);
-    assert!(rig.dials.is_empty() && rig.notes.is_empty() && !holder.closed, "{:?}", rig.notes);
+    assert!(
+        rig.dials.is_empty() && rig.log_events.is_empty() && !holder.closed,
+        "{:?}",
+        rig.log_events
+    );
 }
 
 #[test]

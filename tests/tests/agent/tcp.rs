@@ -14,7 +14,7 @@ use pico_core::host::{Host as _, Input};
 use pico_core::id::{ConnId, StreamId};
 use pico_core::internal::agent::ProxyProtocol;
 use pico_core::internal::proxy_protocol::encode_v2;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use std::time::Duration;
 
@@ -174,8 +174,8 @@ fn missing_tcp_support_on_the_server_is_fatal_unless_the_listener_was_online() {
         let conn = rig.answer(&old);
         assert!(rig.text(conn).starts_with("GET /pico/v1/listener/a/tcp "));
     }
-    let last = rig.notes.last();
-    assert!(matches!(last, Some(Note::Rejected { code, .. }) if code == "tcp_unsupported"));
+    let last = rig.log_events.last();
+    assert!(matches!(last, Some(LogEvent::Rejected { code, .. }) if code == "tcp_unsupported"));
     assert!(rig.done && rig.agent.failed());
 
     let (mut rig, node) = online(options(None));

@@ -7,7 +7,7 @@ use pico_core::Machine as _;
 use pico_core::Reason;
 use pico_core::agent::{BearerToken, Message};
 use pico_core::host::Input;
-use pico_core::note::{Note, Why};
+use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::tunnel;
 
 /// Creates an agent for `endpoints` whose token can be replaced at run time.
@@ -58,8 +58,10 @@ fn new_token_is_tried_immediately_after_an_auth_refusal() {
         while !rig.dials.is_empty() {
             rig.answer(&answer(status, code));
         }
-        let notes = rig.take_notes();
-        assert!(!rig.done && notes.iter().all(|note| matches!(note, Note::Offline { .. })));
+        let log_events = rig.take_log_events();
+        assert!(
+            !rig.done && log_events.iter().all(|event| matches!(event, LogEvent::Offline { .. }))
+        );
         take(&mut rig, "old");
         tick(&mut rig);
         assert_eq!(rig.dials.len(), 0, "an unchanged token triggers no retry");
@@ -102,8 +104,11 @@ fn agent_reconnects_with_a_new_token_after_its_token_expires() {
     let mut node = rig.online();
     node.tunnel.handle(rig.now, tunnel::Input::Close(Reason::Unauthenticated));
     node.pump(&mut rig);
-    let notes = rig.take_notes();
-    assert!(matches!(notes[..], [Note::Offline { why: Why::Reason(_), .. }]), "{notes:?}");
+    let log_events = rig.take_log_events();
+    assert!(
+        matches!(log_events[..], [LogEvent::Offline { why: DisconnectReason::Reason(_), .. }]),
+        "{log_events:?}"
+    );
     rig.redial();
     rig.answer(&refusal());
     assert!(!rig.done);

@@ -6,7 +6,7 @@ use crate::kit::Authority;
 use http::Method;
 use jsonwebtoken::Algorithm;
 use pico_core::host::Fault;
-use pico_core::note::TlsError;
+use pico_core::log_event::TlsError;
 use pico_io::http_client::{Client, Error, Request, Url};
 use pico_runtime_tokio::Tokio;
 use pico_sim::e2e::{Answer, ConnectProxy, Head, PATIENCE, Runtime, Scripted, dead_address};

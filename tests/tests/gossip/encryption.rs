@@ -80,8 +80,9 @@ fn member(instance: u64) -> Member {
 
 fn machine(instance: u64, keys: &[u8]) -> Machine {
     let Member { boot: instance, generation, addr, id, .. } = member(instance);
-    let (cluster, keys, notes, pace) = ("pico".into(), ring(keys), Vec::new(), Pace::default());
-    let settings = Settings { cluster, keys, boot: instance, generation, id, addr, notes, pace };
+    let (cluster, keys, metadata, pace) = ("pico".into(), ring(keys), Vec::new(), Pace::default());
+    let settings =
+        Settings { cluster, keys, boot: instance, generation, id, addr, notes: metadata, pace };
     Machine::new(NOW, settings, &Seed::from_u64(instance.0))
 }
 

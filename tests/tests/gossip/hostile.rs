@@ -325,13 +325,13 @@ fn anti_entropy_requests_are_rate_limited() {
 fn largest_member_record_is_still_gossiped() {
     let mut node = Node::new();
     let friend = named(2);
-    let notes = (0..8).map(|key| (key, "x".repeat(64).into())).collect();
+    let metadata = (0..8).map(|key| (key, "x".repeat(64).into())).collect();
     let longest = Member {
         id: NodeId::parse(&[b'n'; 64]).unwrap(),
         generation: GENERATION_MAX,
         incarnation: TOP,
         addr: "[2001:db8::7]:8003".parse().unwrap(),
-        notes,
+        notes: metadata,
         ..named(3)
     };
     node.hear(&friend, &[Message::Member(friend.clone())]);

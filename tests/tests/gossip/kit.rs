@@ -50,7 +50,7 @@ impl Node {
     pub fn new() -> Self {
         let now = Instant::from_nanos(1_000_000_000);
         let Member { generation, addr, id, .. } = named(ME.0);
-        let (cluster, instance, notes) = ("pico".into(), ME, Vec::new());
+        let (cluster, instance, metadata) = ("pico".into(), ME, Vec::new());
         let pace = Pace::default();
         let settings = Settings {
             cluster,
@@ -59,7 +59,7 @@ impl Node {
             generation,
             id,
             addr,
-            notes,
+            notes: metadata,
             pace,
         };
         Self { gossip: Machine::new(now, settings, &Seed::from_u64(1)), now }

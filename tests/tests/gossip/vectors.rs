@@ -131,14 +131,22 @@ fn show(message: &Message) -> String {
 }
 
 fn show_member(member: &Member) -> String {
-    let Member { boot: instance, generation, incarnation, state, addr, versions, id, notes } =
-        member;
+    let Member {
+        boot: instance,
+        generation,
+        incarnation,
+        state,
+        addr,
+        versions,
+        id,
+        notes: metadata,
+    } = member;
     let (state, (low, high)) = (word(*state), versions);
     let all = format!(
         "member {:016x} {generation} {incarnation} {state} {addr} {low}-{high} {id}",
         instance.0
     );
-    notes.iter().fold(all, |mut all, (key, value)| {
+    metadata.iter().fold(all, |mut all, (key, value)| {
         write!(all, " {key}=\"{value}\"").unwrap();
         all
     })

@@ -5,7 +5,7 @@ use bytes::BytesMut;
 use pico_core::agent::{self, AgentMachine, ListenerOptions, Message, Options, Service};
 use pico_core::host::{Action, Fault, Host as _, Input, Port};
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use pico_sim::choices::Choices;
@@ -184,9 +184,9 @@ impl World {
                     self.server.lose(self.now, far);
                 }
             }
-            Action::Note(Note::Online { .. }) => self.online = true,
-            Action::Note(Note::Offline { .. }) => self.online = false,
-            Action::Note(Note::Rejected { .. }) | Action::Done => self.rejected = true,
+            Action::Note(LogEvent::Online { .. }) => self.online = true,
+            Action::Note(LogEvent::Offline { .. }) => self.online = false,
+            Action::Note(LogEvent::Rejected { .. }) | Action::Done => self.rejected = true,
             Action::Resolve { .. }
             | Action::Letter { .. }
             | Action::Unlisten(_)

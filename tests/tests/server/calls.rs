@@ -8,7 +8,7 @@ use pico_core::host::BATCH;
 use pico_core::host::{Input, Port};
 use pico_core::http2::PREFACE;
 use pico_core::id::StreamId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::{Limits, Machine as _, Reason};
 use std::time::Duration;
@@ -321,9 +321,11 @@ fn lost_tunnel_fails_its_calls_and_removes_its_route() {
             assert_eq!(status(&mut rig, client), 502);
         }
         assert_eq!(rig.calls(), 0);
-        let gone =
-            |note: &Note| matches!(note, Note::Unregistered { endpoint, .. } if endpoint == "a");
-        assert!(rig.notes.iter().any(gone));
+        let gone = |event: &LogEvent| {
+            matches!(event, LogEvent::Unregistered { endpoint, .. }
+                if endpoint == "a")
+        };
+        assert!(rig.log_events.iter().any(gone));
         assert_eq!(rig.node.routes().iter().count(), 0);
         for worker in [0, 1] {
             let late = rig.ask(worker, GET);
@@ -341,8 +343,8 @@ fn silent_agent_is_unregistered_after_two_heartbeats() {
     rig.pass(Limits::default().heartbeat * 2);
     assert_eq!(status(&mut rig, client), 502);
     rig.pass(Limits::default().linger_timeout);
-    let gone = Note::Unregistered { endpoint: "a".into(), reason: Reason::HeartbeatTimeout };
-    assert!(rig.notes.contains(&gone), "{:?}", rig.notes);
+    let gone = LogEvent::Unregistered { endpoint: "a".into(), reason: Reason::HeartbeatTimeout };
+    assert!(rig.log_events.contains(&gone), "{:?}", rig.log_events);
 }
 
 #[test]

@@ -5,7 +5,7 @@
 use crate::server::kit::{Agent, Rig};
 use pico_core::host::Port;
 use pico_core::http2::PREFACE;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::time::Duration;
@@ -107,7 +107,7 @@ fn drain_waits_for_calls_in_flight_on_all_workers() {
     let clients = [rig.ask(1, GET), rig.ask(2, GET)];
     let calls = [agent.called(&mut rig).0, agent.called(&mut rig).0];
     rig.drain();
-    assert!(rig.notes.contains(&Note::Draining { calls: 2 }));
+    assert!(rig.log_events.contains(&LogEvent::Draining { calls: 2 }));
     pass(&mut rig, &mut agent, delay() * 4);
     for (client, stream) in clients.into_iter().zip(calls) {
         assert!(!rig.is_done(), "a call is in flight");
@@ -120,7 +120,7 @@ fn drain_waits_for_calls_in_flight_on_all_workers() {
     agent.pump(&mut rig);
     rig.eof(agent.at);
     assert!(rig.is_done(), "the drain ends right after the last call");
-    assert!(rig.notes.contains(&Note::Drained { cut: 0 }));
+    assert!(rig.log_events.contains(&LogEvent::Drained { cut: 0 }));
 }
 
 #[test]
@@ -160,9 +160,9 @@ fn drain_aborts_and_logs_unfinished_calls_after_the_grace_period() {
     assert!(!rig.closed.contains(&client));
     pass(&mut rig, &mut agent, Duration::from_secs(10));
     assert!(rig.is_done());
-    assert!(rig.notes.contains(&Note::Drained { cut: 2 }), "{:?}", rig.notes);
-    let told = rig.notes.iter().filter_map(|note| {
-        let Note::Request(request) = note else { return None };
+    assert!(rig.log_events.contains(&LogEvent::Drained { cut: 2 }), "{:?}", rig.log_events);
+    let told = rig.log_events.iter().filter_map(|event| {
+        let LogEvent::Request(request) = event else { return None };
         Some((request.status, request.reason))
     });
     let mut told: Vec<_> = told.collect();

@@ -206,9 +206,10 @@ fn duplicate_node_id_does_not_abort_a_drain() {
     let there: SocketAddr = "10.0.0.7:8004".parse().unwrap();
     meet(&mut rig, 7, "pico", there);
     acknowledge(&mut rig, 7, there);
-    let told =
-        |note: &pico_core::note::Note| matches!(note, pico_core::note::Note::Namesake { .. });
-    assert!(rig.notes.iter().any(told), "{:?}", rig.notes);
+    let told = |event: &pico_core::log_event::LogEvent| {
+        matches!(event, pico_core::log_event::LogEvent::Namesake { .. })
+    };
+    assert!(rig.log_events.iter().any(told), "{:?}", rig.log_events);
     rig.pass(Duration::from_secs(10));
     assert_eq!(rig.text(client), "", "the request is still in flight");
     agent.respond(&mut rig, stream, &[], true);

@@ -7,7 +7,7 @@ use pico_core::event::Event;
 use pico_core::head::RequestHead;
 use pico_core::host::{Host as _, Port};
 use pico_core::http2::PREFACE;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::server::Settings;
 use std::time::Duration;
 
@@ -101,7 +101,11 @@ fn request_canceled_before_forwarding_is_logged_but_not_forwarded() {
     rig.pass(Duration::from_secs(1));
     agent.pump(&mut rig);
     assert!(agent.called.is_empty() && rig.calls() == 0);
-    assert!(rig.notes.iter().any(|note| matches!(note, Note::Request(it) if it.method == "POST")));
+    assert!(
+        rig.log_events
+            .iter()
+            .any(|event| matches!(event, LogEvent::Request(it) if it.method == "POST"))
+    );
 }
 
 #[test]
@@ -138,9 +142,11 @@ fn malformed_request_logs_omit_secrets_and_are_rate_limited() {
     rig.pass(Duration::from_secs(1));
     rig.receive(client, &request(999, "GET", &[("te", "gzip")], true));
     assert_eq!(events(&mut rig), [(Some("te".into()), 10)]);
-    let logged =
-        |note: &&Note| matches!(note, Note::Request(it) if (it.status, &*it.path) == (400, "/p"));
-    assert_eq!(rig.notes.iter().filter(logged).count(), 111);
+    let logged = |log_event: &&LogEvent| {
+        matches!(log_event, LogEvent::Request(it)
+            if (it.status, &*it.path) == (400, "/p"))
+    };
+    assert_eq!(rig.log_events.iter().filter(logged).count(), 111);
 }
 
 #[test]
@@ -156,7 +162,10 @@ fn password_in_the_target_of_a_rejected_request_is_not_logged() {
         let (mut rig, _agent, client) = connect();
         let list = [(":method", "GET"), (":scheme", "http"), (":path", target), ("te", "gzip")];
         rig.receive(client, &headers(1, &list, true));
-        assert!(rig.notes.iter().any(|note| matches!(note, Note::Request(_))), "{target}");
+        assert!(
+            rig.log_events.iter().any(|event| matches!(event, LogEvent::Request(_))),
+            "{target}"
+        );
         for method in ["GET", "CONNECT"] {
             let client = rig.accept(0, Port::Proxy);
             rig.receive(
@@ -164,7 +173,7 @@ fn password_in_the_target_of_a_rejected_request_is_not_logged() {
                 format!("{method} {target} HTTP/1.1\r\nHost: a\r\n\r\n").as_bytes(),
             );
         }
-        let logged = format!("{:?}", rig.notes);
+        let logged = format!("{:?}", rig.log_events);
         assert!(!logged.contains("hunter2"), "{logged}");
     }
 }

@@ -5,7 +5,7 @@
 use crate::server::mesh::{Mesh, address};
 use pico_core::Machine as _;
 use pico_core::host::{Fault, Input};
-use pico_core::note::Missing;
+use pico_core::log_event::JoinError;
 use serde_json::json;
 use std::net::SocketAddr;
 
@@ -24,9 +24,9 @@ pub(crate) fn joining(count: usize, found: &[SocketAddr], fault: Fault) -> Mesh 
 #[test]
 fn a_node_that_cannot_join_reports_why() {
     for (found, fault, why) in [
-        (&[][..], Fault::Refused, Missing::Name(Fault::NoSuchHost)),
-        (&[address(0), address(1)], Fault::Refused, Missing::Silent(Fault::Refused)),
-        (&[address(1)], Fault::Reset, Missing::Other),
+        (&[][..], Fault::Refused, JoinError::Name(Fault::NoSuchHost)),
+        (&[address(0), address(1)], Fault::Refused, JoinError::Silent(Fault::Refused)),
+        (&[address(1)], Fault::Reset, JoinError::Other),
     ] {
         let mut mesh = joining(1, found, fault);
         let health = mesh.request(0, "GET /status/cluster").1["nodes"][0]["health"].take();

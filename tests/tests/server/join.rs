@@ -14,8 +14,8 @@ use pico_core::gossip::{Member, NodeId, Pace, State};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
 use pico_core::id::{AskId, ConnId, InstanceId, WorkerId};
 use pico_core::internal::server::{ToNode, ToWorker};
+use pico_core::log_event::{Departure, JoinError, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
-use pico_core::note::{Gone, Missing, Note};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed};
 use std::net::SocketAddr;
@@ -33,7 +33,7 @@ struct Rig {
     dialed: Vec<(ConnId, SocketAddr)>,
     /// The destinations of the datagrams that the node has sent.
     sent: Vec<SocketAddr>,
-    notes: Vec<(Instant, Note)>,
+    log_events: Vec<(Instant, LogEvent)>,
     parted: bool,
 }
 
@@ -53,7 +53,7 @@ impl Rig {
             asked: Vec::new(),
             dialed: Vec::new(),
             sent: Vec::new(),
-            notes: Vec::new(),
+            log_events: Vec::new(),
             parted: false,
         };
         rig.drain();
@@ -66,7 +66,7 @@ impl Rig {
                 Action::Resolve { ask, host, .. } => self.asked.push((self.now, ask, host)),
                 Action::Dial { conn, to, .. } => self.dialed.push((conn, to)),
                 Action::Datagram { to, .. } => self.sent.push(to),
-                Action::Note(note) => self.notes.push((self.now, note)),
+                Action::Note(event) => self.log_events.push((self.now, event)),
                 Action::Letter {
                     to: Address::Worker(_),
                     letter: Message::Worker(ToWorker::CloseAll),
@@ -102,14 +102,14 @@ impl Rig {
 
     /// Returns the node's `Alone` events, each as the time in seconds, the seed, and the reason why
     /// joining through that seed failed.
-    fn laments(&self) -> Vec<(u64, &str, &Missing)> {
-        self.notes.iter().filter_map(|(at, note)| lament(*at, note)).collect()
+    fn laments(&self) -> Vec<(u64, &str, &JoinError)> {
+        self.log_events.iter().filter_map(|(at, event)| lament(*at, event)).collect()
     }
 }
 
-fn lament(at: Instant, note: &Note) -> Option<(u64, &str, &Missing)> {
-    match note {
-        Note::Alone { seed, why } => Some((at.as_nanos() / 1_000_000_000, seed, why)),
+fn lament(at: Instant, event: &LogEvent) -> Option<(u64, &str, &JoinError)> {
+    match event {
+        LogEvent::Alone { seed, why } => Some((at.as_nanos() / 1_000_000_000, seed, why)),
         _ => None,
     }
 }
@@ -153,7 +153,10 @@ fn unanswered_seed_lookup_is_repeated_and_either_result_is_used() {
         let mut rig = Rig::new(&["name"], false);
         rig.pass(SECOND * 16);
         assert_eq!(rig.asked.len(), 2);
-        assert_eq!(rig.laments().last(), Some(&(15, "name:8004", &Missing::Name(Fault::TimedOut))));
+        assert_eq!(
+            rig.laments().last(),
+            Some(&(15, "name:8004", &JoinError::Name(Fault::TimedOut)))
+        );
         let ask = rig.asked[answered].1;
         rig.hear(Input::Resolved { ask, result: Ok(vec![at("10.0.0.7")]) });
         rig.pass(SECOND * 10);
@@ -195,11 +198,11 @@ fn node_without_peers_repeatedly_logs_why_each_seed_failed() {
         assert_eq!(
             of(round),
             [
-                ("no-name:8004", &Missing::Name(Fault::NoSuchHost)),
-                ("10.0.0.7:8004", &Missing::Silent(Fault::Refused)),
-                ("stranger:8004", &Missing::Stranger("another".into())),
-                ("locked:8004", &Missing::Other),
-                ("[::1]:8004", &Missing::Silent(Fault::TimedOut)),
+                ("no-name:8004", &JoinError::Name(Fault::NoSuchHost)),
+                ("10.0.0.7:8004", &JoinError::Silent(Fault::Refused)),
+                ("stranger:8004", &JoinError::Stranger("another".into())),
+                ("locked:8004", &JoinError::Other),
+                ("[::1]:8004", &JoinError::Silent(Fault::TimedOut)),
             ],
             "{round}"
         );
@@ -214,8 +217,8 @@ fn node_that_is_its_own_only_seed_logs_no_warning() {
         rig.resolve(|_| Ok(vec![at("10.0.0.1")]));
         rig.pass(SECOND);
     }
-    let notes: Vec<&Note> = rig.notes.iter().map(|(_, note)| note).collect();
-    assert_eq!(notes, [&Note::Joined { nodes: 1, complete: true }]);
+    let log_events: Vec<&LogEvent> = rig.log_events.iter().map(|(_, event)| event).collect();
+    assert_eq!(log_events, [&LogEvent::Joined { nodes: 1, complete: true }]);
 }
 
 #[test]
@@ -267,10 +270,10 @@ fn restarted_peer_is_reported_as_restarted_and_not_as_left() {
         rig.hear(Input::Datagram { from: at("10.0.0.5"), bytes });
     }
     let five = || "five".to_owned();
-    let found = Note::NodeFound { node: five(), addr: at("10.0.0.5") };
-    let gone = Note::NodeGone { node: five(), why: Gone::Restarted };
-    let notes: Vec<&Note> = rig.notes.iter().map(|(_, note)| note).collect();
-    assert_eq!(notes[1..], [&found, &gone, &found], "the events after `Joined`");
+    let found = LogEvent::NodeFound { node: five(), addr: at("10.0.0.5") };
+    let gone = LogEvent::NodeGone { node: five(), why: Departure::Restarted };
+    let log_events: Vec<&LogEvent> = rig.log_events.iter().map(|(_, event)| event).collect();
+    assert_eq!(log_events[1..], [&found, &gone, &found], "the events after `Joined`");
 }
 
 #[test]
@@ -279,9 +282,9 @@ fn failed_join_shuts_the_node_down_only_if_abort_is_set() {
         let mut rig = Rig::new(&["name"], abort);
         rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
         rig.pass(Pace::default().catch_up);
-        let told = |of: &Note| rig.notes.iter().any(|(_, note)| note == of);
-        assert_eq!(told(&Note::Deserted), abort);
-        assert_eq!(told(&Note::Joined { nodes: 1, complete: false }), !abort);
+        let told = |of: &LogEvent| rig.log_events.iter().any(|(_, event)| event == of);
+        assert_eq!(told(&LogEvent::Deserted), abort);
+        assert_eq!(told(&LogEvent::Joined { nodes: 1, complete: false }), !abort);
         assert_eq!(rig.parted, abort);
     }
 }
@@ -292,6 +295,6 @@ fn node_that_drains_while_joining_never_reports_ready() {
     rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
     rig.node.handle(rig.now, Input::Letter(Message::drain()));
     rig.pass(Pace::default().catch_up);
-    let ready = |note: &Note| matches!(note, Note::Joined { .. });
-    assert!(!rig.notes.iter().any(|(_, note)| ready(note)), "{:?}", rig.notes);
+    let ready = |event: &LogEvent| matches!(event, LogEvent::Joined { .. });
+    assert!(!rig.log_events.iter().any(|(_, event)| ready(event)), "{:?}", rig.log_events);
 }

@@ -1,6 +1,6 @@
 //! How packet loss while a link is being dialed affects the requests that wait for the link.
 
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Limits};
 use pico_sim::actors::{Client, Outcome, Record};
 use pico_sim::case::{Case, Fault, Link, Load, Role, Shape, Span, Traffic};
@@ -105,6 +105,8 @@ fn encrypted_links_open_despite_high_latency() {
     let all = records(&run);
     assert_eq!(all.len(), 20);
     assert!(all.iter().all(|record| matches!(record.outcome, Outcome::Complete { .. })));
-    let mut notes = run.world.notes().iter();
-    assert!(!notes.any(|(.., note)| matches!(note, Note::LinkDown { why: Some(_), .. })));
+    let mut log_events = run.world.log_events().iter();
+    assert!(
+        !log_events.any(|(.., event)| matches!(event, LogEvent::LinkDown { why: Some(_), .. }))
+    );
 }

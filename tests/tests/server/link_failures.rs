@@ -6,7 +6,7 @@ use crate::server::kit::stream_events::{GET, POST, body, called, fields, status}
 use crate::server::kit::{Cluster, data, instance_id};
 use pico_core::Limits;
 use pico_core::host::{Fault, Port};
-use pico_core::note::{Note, Why};
+use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::routing::PeerHealth;
 use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
@@ -53,11 +53,13 @@ fn link_outage_and_recovery_are_each_logged_once() {
         }
     }
     let links = |c: &mut Cluster| {
-        let mut notes = std::mem::take(&mut c.nodes[0].notes);
-        notes.retain(|note| matches!(note, Note::LinkUp { .. } | Note::LinkDown { .. }));
-        notes
+        let mut log_events = std::mem::take(&mut c.nodes[0].log_events);
+        log_events
+            .retain(|event| matches!(event, LogEvent::LinkUp { .. } | LogEvent::LinkDown { .. }));
+        log_events
     };
-    let down = |fault| Note::LinkDown { node: "n1".into(), why: Some(Why::Fault(fault)) };
+    let down =
+        |fault| LogEvent::LinkDown { node: "n1".into(), why: Some(DisconnectReason::Fault(fault)) };
     assert_eq!(links(&mut c), [down(Fault::Refused)], "one event for 16 calls on two workers");
     c.shut.clear();
     for _ in 0..3 {
@@ -66,7 +68,7 @@ fn link_outage_and_recovery_are_each_logged_once() {
         c.respond(agent, stream, &[], true);
         assert_eq!(status(&mut c, client), 200);
     }
-    let up = Note::LinkUp { node: "n1".into(), again: true };
+    let up = LogEvent::LinkUp { node: "n1".into(), again: true };
     assert_eq!(links(&mut c), [up]);
     c.shut.insert(1);
     c.cut(0);
@@ -83,8 +85,8 @@ fn request_log_names_the_remote_node() {
     let (stream, _) = c.called(agent);
     c.respond(agent, stream, &[], true);
     assert_eq!(status(&mut c, client), 200);
-    let named = c.nodes[0].notes.iter().find_map(|note| {
-        let Note::Request(request) = note else { return None };
+    let named = c.nodes[0].log_events.iter().find_map(|event| {
+        let LogEvent::Request(request) = event else { return None };
         Some(request.node.as_deref())
     });
     assert_eq!(named, Some(Some("n1")));
@@ -100,8 +102,12 @@ fn node_in_backoff_is_dialed_as_a_last_resort_and_avoided_again_after_a_reset() 
         assert_eq!(status(&mut c, refused), 502);
     }
     assert_eq!(c.nodes[0].lost.len(), 1, "only the first failure is reported");
-    let told = |note: &&Note| matches!(note, Note::LinkDown { .. });
-    assert_eq!(c.nodes[0].notes.iter().filter(told).count(), 1, "only the first failure is logged");
+    let told = |event: &&LogEvent| matches!(event, LogEvent::LinkDown { .. });
+    assert_eq!(
+        c.nodes[0].log_events.iter().filter(told).count(),
+        1,
+        "only the first failure is logged"
+    );
     c.shut.clear();
     let client = c.ask(0, 0, GET);
     let (stream, _) = c.called(agent);
@@ -465,8 +471,8 @@ fn draining_node_finishes_forwarded_calls_and_gets_none_after_the_delay() {
     }
     c.pass(Limits::default().linger_timeout);
     assert!(c.nodes[1].is_done(), "the drain ends after the last call");
-    let none = Note::Drained { cut: 0 };
-    assert!(c.nodes[1].notes.contains(&none), "{:?}", c.nodes[1].notes);
+    let none = LogEvent::Drained { cut: 0 };
+    assert!(c.nodes[1].log_events.contains(&none), "{:?}", c.nodes[1].log_events);
     assert!(c.nodes[0].lost.is_empty(), "a deliberate close is not reported as a loss");
 }
 

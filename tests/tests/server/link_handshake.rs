@@ -8,7 +8,7 @@ use pico_core::Limits;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::Port;
 use pico_core::id::InstanceId;
-use pico_core::note::{Note, Why};
+use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_core::reason::Reason;
 use pico_core::server::Settings;
 use pico_core::ws;
@@ -247,10 +247,10 @@ fn link_handshake_timeout_scales_with_the_round_trip_time() {
     c.pass(Duration::from_millis(1));
     assert!(c.nodes[0].closed.contains(&at), "the handshake times out");
     assert_eq!(c.text(client), "", "the only node for the endpoint is dialed again");
-    let told = |note: &&Note| matches!(note, Note::LinkDown { .. });
-    let why = Some(Why::Reason(Reason::NodeTimeout));
-    let told: Vec<&Note> = c.nodes[0].notes.iter().filter(told).collect();
-    assert_eq!(told, [&Note::LinkDown { node: "n1".into(), why }]);
+    let told = |event: &&LogEvent| matches!(event, LogEvent::LinkDown { .. });
+    let why = Some(DisconnectReason::Reason(Reason::NodeTimeout));
+    let told: Vec<&LogEvent> = c.nodes[0].log_events.iter().filter(told).collect();
+    assert_eq!(told, [&LogEvent::LinkDown { node: "n1".into(), why }]);
     // The retry's dial is never answered, so it gets only the normal `link_timeout`.
     c.pass(limit);
     assert!(c.text(client).contains("\"no_upstream\""));

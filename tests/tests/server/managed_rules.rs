@@ -149,7 +149,9 @@ fn passthrough_selects_by_a_managed_domain_and_checks_the_networks() {
     let mut info = ConnectionInfo::default();
     info.endpoint = rig.node.snapshot().rules.select_passthrough(None, "a.example.org");
     rig.accept_with(0, Port::Proxy, info);
-    assert!(rig.notes.iter().any(|it| matches!(it, pico_core::note::Note::Denied { .. })));
+    assert!(
+        rig.log_events.iter().any(|it| matches!(it, pico_core::log_event::LogEvent::Denied { .. }))
+    );
 }
 
 #[test]

@@ -5,8 +5,8 @@ use core::time::Duration;
 use pico_core::host::{Action, Input};
 use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::server::ToNode;
+use pico_core::log_event::{Departure, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
-use pico_core::note::{Gone, Note};
 use pico_core::routing::{Change, Place, Upstream};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed};
@@ -79,9 +79,10 @@ fn graceful_leave_reaches_peers_when_udp_is_blocked() {
     let run = Run::play(case, Trace::default());
     assert!(run.violation().is_none(), "{}", run.violation().expect("a violation"));
     // Each of the other four nodes must report that the node left gracefully.
-    let gone = |note: &Note| matches!(note, Note::NodeGone { node, .. } if node == "node-1");
-    let told: Vec<_> = run.world.notes().iter().filter(|(.., note)| gone(note)).collect();
+    let gone =
+        |event: &LogEvent| matches!(event, LogEvent::NodeGone { node, .. } if node == "node-1");
+    let told: Vec<_> = run.world.log_events().iter().filter(|(.., event)| gone(event)).collect();
     assert_eq!(told.len(), 4, "{told:?}");
-    let left = |note: &Note| matches!(note, Note::NodeGone { why: Gone::Left, .. });
-    assert!(told.iter().all(|(.., note)| left(note)), "{told:?}");
+    let left = |event: &LogEvent| matches!(event, LogEvent::NodeGone { why: Departure::Left, .. });
+    assert!(told.iter().all(|(.., event)| left(event)), "{told:?}");
 }

@@ -5,8 +5,8 @@ use crate::server::kit::{Agent, At, Rig, data};
 use pico_core::host::{Address, Host as _};
 use pico_core::id::{StreamId, WorkerId};
 use pico_core::internal::server::ToWorker;
+use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
-use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::Settings;
 use pico_core::{Limits, Machine as _, Reason, rpc, tunnel};
@@ -47,10 +47,10 @@ fn with_write_timeout(seconds: u64) -> Settings {
 }
 
 fn unregistered(rig: &Rig) -> Vec<Reason> {
-    let reason = |note: &Note| {
-        if let Note::Unregistered { reason, .. } = note { Some(*reason) } else { None }
+    let reason = |event: &LogEvent| {
+        if let LogEvent::Unregistered { reason, .. } = event { Some(*reason) } else { None }
     };
-    rig.notes.iter().filter_map(reason).collect()
+    rig.log_events.iter().filter_map(reason).collect()
 }
 
 #[test]

@@ -6,7 +6,7 @@
 use crate::server::kit::{Agent, At, Rig};
 use crate::server::management_kit::{managed, ok};
 use pico_core::host::{Address, Port};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
@@ -33,10 +33,10 @@ fn status(rig: &mut Rig, at: At) -> u16 {
 
 /// Returns the keys of the quotas that the node has reported as exceeded.
 fn told(rig: &Rig) -> Vec<&'static str> {
-    let quota = |note: &Note| {
-        if let Note::Exceeded { quota, .. } = note { Some(*quota) } else { None }
+    let quota = |event: &LogEvent| {
+        if let LogEvent::Exceeded { quota, .. } = event { Some(*quota) } else { None }
     };
-    rig.notes.iter().filter_map(quota).collect()
+    rig.log_events.iter().filter_map(quota).collect()
 }
 
 #[test]
@@ -159,8 +159,8 @@ fn rate_limited_requests_get_429_and_are_not_forwarded() {
 /// Returns the `refused_by` values in the request log, which name the limit that rejected each
 /// request.
 fn refused_by(rig: &Rig) -> Vec<&str> {
-    let requests = rig.notes.iter().filter_map(|note| {
-        let Note::Request(request) = note else { return None };
+    let requests = rig.log_events.iter().filter_map(|event| {
+        let LogEvent::Request(request) = event else { return None };
         Some(request)
     });
     requests.filter_map(|request| request.refused_by.as_deref()).collect()

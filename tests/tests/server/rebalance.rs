@@ -1,7 +1,7 @@
 //! A node with more than its share of tunnels asks some agents to move to other nodes.
 
+use pico_core::log_event::LogEvent;
 use pico_core::node::ControlPlane;
-use pico_core::note::Note;
 use pico_sim::case::{Case, Role};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
@@ -43,12 +43,12 @@ fn restarted_node_regains_its_share_of_agents() {
     // A node may exceed its share by 20%. Allow a little more, because gossiped weights are
     // rounded.
     assert!(held.iter().all(|held| (share / 2..=share * 5 / 4).contains(held)), "{held:?}");
-    let who = |note: &Note| matches!(note, Note::Rebalancing { .. });
+    let who = |event: &LogEvent| matches!(event, LogEvent::Rebalancing { .. });
     let said: BTreeSet<_> = run
         .world
-        .notes()
+        .log_events()
         .iter()
-        .filter(|(_, _, note)| who(note))
+        .filter(|(_, _, event)| who(event))
         .map(|(_, machine, _)| machine)
         .collect();
     assert_eq!(said.len(), 2, "both other nodes asked agents to move");
@@ -60,7 +60,10 @@ fn balanced_cluster_moves_no_agents() {
     case.faults.clear();
     let mut run = Run::new(case, Trace::default());
     run.run_fault_phase();
-    let moved =
-        run.world.notes().iter().any(|(_, _, note)| matches!(note, Note::Rebalancing { .. }));
+    let moved = run
+        .world
+        .log_events()
+        .iter()
+        .any(|(_, _, event)| matches!(event, LogEvent::Rebalancing { .. }));
     assert!(!moved, "{:?}", held(&run));
 }

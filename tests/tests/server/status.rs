@@ -5,7 +5,7 @@
 use crate::server::kit::{Agent, Rig, data};
 use pico_core::host::Port;
 use pico_core::id::InstanceId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
 use pico_core::{Limits, Machine as _, Reason};
@@ -318,11 +318,11 @@ fn refusal_logs_are_rate_limited_per_port_and_reason_with_a_suppressed_count() {
         }
     };
     let told = |rig: &mut Rig| -> Vec<(Port, Reason, u64)> {
-        let refused = |note| {
-            let Note::Refused { port, reason, suppressed, .. } = note else { return None };
+        let refused = |event| {
+            let LogEvent::Refused { port, reason, suppressed, .. } = event else { return None };
             Some((port, reason, suppressed))
         };
-        std::mem::take(&mut rig.notes).into_iter().filter_map(refused).collect()
+        std::mem::take(&mut rig.log_events).into_iter().filter_map(refused).collect()
     };
     flood(&mut rig);
     let first = told(&mut rig);

@@ -16,8 +16,8 @@ use pico_core::head::ResponseHead;
 use pico_core::host::{Address, ConnectionInfo, Host as _, Port};
 use pico_core::id::StreamId;
 use pico_core::internal::server::ToNode;
+use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
-use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::Hosts;
 use pico_core::rpc::{Reset, StreamEvent};
@@ -96,7 +96,9 @@ fn early_data_waits_for_the_service_and_half_close_is_forwarded() {
     agent.say(&mut rig, stream, data(b"late", true));
     assert_eq!(rig.text(client), "late");
     assert!(rig.finished.contains(&client) && rig.closed.contains(&client) && rig.calls() == 0);
-    let Some(Note::Request(line)) = rig.notes.last() else { panic!("{:?}", rig.notes) };
+    let Some(LogEvent::Request(line)) = rig.log_events.last() else {
+        panic!("{:?}", rig.log_events)
+    };
     assert_eq!((&*line.endpoint, &*line.path, line.reason), ("a", "connect", None));
     assert_eq!((line.bytes_in, line.bytes_out, rig.workers[0].counts().answered), (5, 4, 1));
 }
@@ -247,7 +249,7 @@ fn through_layer4_proxy(proxy: Option<&str>) -> (Rig, Agent, At) {
         config.layer4_proxies.push("192.0.2.0/24".parse().unwrap());
     });
     let agent = Agent::online(&mut rig, 0, "a/tcp");
-    rig.notes.clear();
+    rig.log_events.clear();
     (info.endpoint, info.proxy) = ("a".parse().ok(), proxy.map(|it| it.parse().unwrap()));
     let client = rig.accept_with(0, Port::Proxy, info);
     (rig, agent, client)
@@ -262,7 +264,7 @@ fn health_check_of_a_fixed_port_is_not_forwarded_logged_or_counted() {
             close(&mut rig, check);
             rig.pass(Duration::from_secs(1));
             agent.pump(&mut rig);
-            assert!(agent.called.is_empty() && rig.notes.is_empty(), "{:?}", rig.notes);
+            assert!(agent.called.is_empty() && rig.log_events.is_empty(), "{:?}", rig.log_events);
             assert_eq!(
                 (rig.finished.contains(&check), rig.workers[0].connections()),
                 (gets_fin, 1)
@@ -508,7 +510,7 @@ fn a_draining_node_resets_connections_after_the_grace_period_and_counts_them() {
     }
     assert!(rig.now >= end && was_reset(&rig, client));
     rig.pass(Duration::from_secs(10));
-    assert!(rig.notes.contains(&Note::Drained { cut: 1 }), "{:?}", rig.notes);
+    assert!(rig.log_events.contains(&LogEvent::Drained { cut: 1 }), "{:?}", rig.log_events);
 }
 
 /// The reset with which an agent reports that its service has reset the connection.
@@ -555,10 +557,12 @@ fn only_a_lost_tunnel_is_logged_as_a_lost_agent() {
                 c.nodes[1].lose(c.agents[0].1.at);
             }
             c.settle();
-            let notes = &c.nodes[entry].notes;
-            let is_it =
-                |note: &Note| matches!(note, Note::Request(it) if it.reason == Some(reason));
-            assert!(notes.iter().any(is_it), "{reason:?} in {notes:?}");
+            let log_events = &c.nodes[entry].log_events;
+            let is_it = |event: &LogEvent| {
+                matches!(event, LogEvent::Request(it)
+                    if it.reason == Some(reason))
+            };
+            assert!(log_events.iter().any(is_it), "{reason:?} in {log_events:?}");
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 use pico_core::event::{Event, StrandedCause};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_sim::case::{Case, Fault, Role, Span};
 use pico_sim::kernel::Trace;
 use pico_sim::run::Run;
@@ -54,7 +54,11 @@ fn draining_node_asks_a_large_fleet_to_move_gradually() {
     case.faults =
         vec![Fault::Stop { who: "node-0".into(), at: Span::secs(6), back: None, apart: None }];
     let run = until_heal(case);
-    let moves = run.world.notes().iter().filter(|(_, _, note)| matches!(note, Note::Moving { .. }));
+    let moves = run
+        .world
+        .log_events()
+        .iter()
+        .filter(|(_, _, log_event)| matches!(log_event, LogEvent::Moving { .. }));
     let times: Vec<_> = moves.map(|(at, ..)| *at).collect();
     assert!(times[times.len() - 1] - times[0] >= Duration::from_millis(500), "{times:?}");
     let mut events = run.world.host_events().iter();

@@ -2,7 +2,7 @@
 
 use crate::simulator::kit::{complete, play, records};
 use pico_core::host::Port;
-use pico_core::note::{Note, TlsError};
+use pico_core::log_event::{LogEvent, TlsError};
 use pico_sim::case::{Case, Fault, Load, Role, Shape, Span, Way};
 use pico_sim::kernel::Trace;
 use pico_sim::run::{HANDSHAKES, Run};
@@ -75,11 +75,14 @@ fn certificates_are_rejected_only_while_the_date_is_wrong() {
         let (who, by) = ("agents".into(), Span::secs(400 * 86_400));
         let wrong = Fault::WrongDate { who, at: Span::default(), lasts: Span::secs(20), by, back };
         let run = play(case(vec![wrong]));
-        let refused = |note: &Note| {
-            matches!(note, Note::TlsFailed { why: TlsError::Refused(45), port: Port::Upstream, .. })
+        let refused = |event: &LogEvent| {
+            matches!(
+                event,
+                LogEvent::TlsFailed { why: TlsError::Refused(45), port: Port::Upstream, .. }
+            )
         };
-        let mut notes = run.world.notes().iter();
-        assert!(notes.any(|(_, _, note)| refused(note)), "{:?}", run.world.notes());
+        let mut log_events = run.world.log_events().iter();
+        assert!(log_events.any(|(_, _, event)| refused(event)), "{:?}", run.world.log_events());
         assert!(complete(records(&run).last().expect("the late request was sent")));
     }
 }

@@ -3,7 +3,7 @@
 use crate::simulator::kit::{complete, play, records};
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_sim::actors::{Outcome, Record};
 use pico_sim::case::{Case, Fault, Kind, Load, Shape, Span};
 use std::collections::BTreeSet;
@@ -21,12 +21,16 @@ fn case(lifetime: Span, faults: Vec<Fault>) -> Case {
 fn expiring_tokens_are_replaced_under_load_without_closing_tunnels() {
     let run = play(case(Span::secs(30), Vec::new()));
     assert!(records(&run).into_iter().all(complete));
-    let went = |note: &Note| {
-        matches!(note, Note::Moving { .. } | Note::TunnelDown { .. } | Note::Offline { .. })
+    let went = |event: &LogEvent| {
+        matches!(
+            event,
+            LogEvent::Moving { .. } | LogEvent::TunnelDown { .. } | LogEvent::Offline { .. }
+        )
     };
     let before_heal = |at: &Instant| *at < Instant::ZERO + Duration::from_secs(80);
-    let notes = run.world.notes();
-    let gone: Vec<_> = notes.iter().filter(|(at, _, note)| before_heal(at) && went(note)).collect();
+    let log_events = run.world.log_events();
+    let gone: Vec<_> =
+        log_events.iter().filter(|(at, _, event)| before_heal(at) && went(event)).collect();
     assert!(gone.is_empty(), "{gone:?}");
 }
 

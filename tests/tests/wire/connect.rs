@@ -4,7 +4,7 @@
 use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::Fault;
-use pico_core::note::{AuthSchemes, ProxyError};
+use pico_core::log_event::{AuthSchemes, ProxyError};
 use pico_shell::wire::{Channel, Connect, ConnectRequest, Event, Origin, Socket, Stop, Wire};
 use std::collections::VecDeque;
 

@@ -7,13 +7,13 @@ use crate::wire::kit::Authority;
 use pico_core::agent::{self, Agent, HostHeader, Listener};
 use pico_core::host::{self, Address, Host, Port};
 use pico_core::id::WorkerId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::rpc::Identity;
 use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Limits, Seed};
 use pico_shell::tls::{Profile, TlsPort};
 use pico_shell::wire::{DialProfile, Wires};
-use pico_shell::{Clock, Driver, Notes, Platform, Post, Wiring, listen};
+use pico_shell::{Clock, Driver, LogSink, Platform, Post, Wiring, listen};
 use pico_sim::e2e::{Client, Head, PATIENCE, Service};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -71,7 +71,7 @@ fn client(ca: &Authority, records: u64) -> Arc<ClientConfig> {
 /// A node with TLS on its proxy port or upstream port, together with an agent and a service.
 struct Rig {
     proxy: SocketAddr,
-    notes: Receiver<Note>,
+    log_events: Receiver<LogEvent>,
     stop: Box<dyn Fn()>,
     threads: Vec<JoinHandle<()>>,
     _service: Service,
@@ -90,7 +90,7 @@ impl Rig {
         let settings = Arc::new(Settings { drain_delay: Duration::ZERO, ..settings });
         let (nodes, agents) = (Post::new(1), Post::new(1));
         let me = Address::Worker(WorkerId(0));
-        let quiet: Notes = Arc::new(|_| ());
+        let quiet: LogSink = Arc::new(|_| ());
 
         let tls = ports.iter().map(|(port, config)| TlsPort::ready(*port, Arc::clone(config)));
         let wires = Wires::plain().secured(tls.collect(), 100);
@@ -117,10 +117,10 @@ impl Rig {
         // Make the agent leave the old tunnel immediately, because its keys are nearly exhausted.
         let limits = Arc::new(Limits { leave_delay: Duration::ZERO, ..Limits::default() });
         let agent = Agent::new(began, settings, seed, limits).unwrap();
-        let (sender, notes) = channel();
-        let tell: Notes = Arc::new(move |note| {
+        let (sender, log_events) = channel();
+        let tell: LogSink = Arc::new(move |event| {
             // The test may already have dropped the receiver.
-            let _ = sender.send(note);
+            let _ = sender.send(event);
         });
 
         let threads = vec![
@@ -132,13 +132,13 @@ impl Rig {
             agents.send(me, agent::Letter::Drain);
             nodes.send(Address::Node, server::Letter::Drain);
         });
-        let mut rig = Self { proxy: at_proxy, notes, stop, threads, _service: service };
+        let mut rig = Self { proxy: at_proxy, log_events, stop, threads, _service: service };
         rig.wait_until_online();
         rig
     }
 
     fn wait_until_online(&mut self) {
-        while !matches!(self.notes.recv_timeout(PATIENCE).unwrap(), Note::Online { .. }) {}
+        while !matches!(self.log_events.recv_timeout(PATIENCE).unwrap(), LogEvent::Online { .. }) {}
     }
 
     /// Sends requests until the agent has replaced its tunnel `times` times, and returns the number
@@ -154,9 +154,12 @@ impl Rig {
                 "after {asked} requests"
             );
             asked += 1;
-            while let Ok(note) = self.notes.try_recv() {
-                assert!(!matches!(note, Note::Offline { .. }), "{note:?} after {asked} requests");
-                if matches!(note, Note::Moving { .. }) {
+            while let Ok(event) = self.log_events.try_recv() {
+                assert!(
+                    !matches!(event, LogEvent::Offline { .. }),
+                    "{event:?} after {asked} requests"
+                );
+                if matches!(event, LogEvent::Moving { .. }) {
                     self.wait_until_online();
                     moved += 1;
                 }
@@ -183,13 +186,13 @@ fn run<P: Platform, H: Host + Send + 'static>(
     me: Address,
     ports: Vec<(Port, TcpListener)>,
     wires: Wires,
-    notes: &Notes,
+    log_sink: &LogSink,
 ) -> JoinHandle<()>
 where
     H::Letter: Send,
 {
-    let (post, notes) = (post.clone(), Arc::clone(notes));
-    let wiring = Wiring { clock, post, me, ports, datagrams: None, wires, notes };
+    let (post, log_sink) = (post.clone(), Arc::clone(log_sink));
+    let wiring = Wiring { clock, post, me, ports, datagrams: None, wires, notes: log_sink };
     spawn(move || {
         P::block_on(async { Driver::<P, _>::new(machine, wiring).unwrap().await }).unwrap();
     })

@@ -5,7 +5,7 @@
 use bytes::{Buf as _, BytesMut};
 use pico_core::gossip::{Key, Ring};
 use pico_core::host::{self, Port};
-use pico_core::note::Distrust;
+use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Seed};
 use pico_shell::wire::{Event, Noise, Session as _, Wire, Wires};
 
@@ -122,7 +122,7 @@ fn replayed_handshake_is_rejected() {
     later.received(first);
     assert_eq!(heard(&mut later), []);
     later.received(record);
-    assert_eq!(later.poll(), Err(Distrust::Forged));
+    assert_eq!(later.poll(), Err(HandshakeError::Forged));
     assert!(!later.is_open());
 }
 
@@ -131,7 +131,7 @@ fn plaintext_peer_is_detected_from_its_first_two_bytes() {
     for words in [&b"GE"[..], b"HT", b"\0\x31", b"\0\0", b"\x01\x30"] {
         for mut end in [acceptor(1), dialler(1)] {
             end.received(BytesMut::from(words));
-            assert_eq!(end.poll(), Err(Distrust::Clear), "{words:?}");
+            assert_eq!(end.poll(), Err(HandshakeError::Clear), "{words:?}");
             assert!(end.outbox().is_empty());
         }
     }
@@ -141,9 +141,9 @@ fn plaintext_peer_is_detected_from_its_first_two_bytes() {
 fn handshake_with_a_different_key_fails() {
     let (mut one, mut two) = (dialler(1), acceptor(2));
     pass(&mut one, &mut two);
-    assert_eq!(two.poll(), Err(Distrust::Key));
+    assert_eq!(two.poll(), Err(HandshakeError::Key));
     assert!(two.outbox().is_empty(), "the responder must not reply");
-    assert_eq!(one.cut(), Some(Distrust::Cut));
+    assert_eq!(one.cut(), Some(HandshakeError::Cut));
 }
 
 #[test]
@@ -168,7 +168,7 @@ fn record_with_an_invalid_length_is_rejected() {
     for length in [0_u16, 15, 16 * 1024 + 17, u16::MAX] {
         let (mut one, _) = pair();
         one.received(BytesMut::from(&length.to_be_bytes()[..]));
-        assert_eq!(one.poll(), Err(Distrust::Forged), "{length}");
+        assert_eq!(one.poll(), Err(HandshakeError::Forged), "{length}");
     }
 }
 
@@ -193,7 +193,7 @@ fn encryption_pauses_until_pending_ciphertext_is_written() {
     // The receiver missed the earlier records, so the next record fails authentication.
     one.seal(&outbox(b"more"));
     pass(&mut one, &mut two);
-    assert_eq!(two.poll(), Err(Distrust::Forged));
+    assert_eq!(two.poll(), Err(HandshakeError::Forged));
 }
 
 #[test]

@@ -6,7 +6,7 @@ use crate::wire::kit::Authority;
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, Side};
-use pico_core::note::Distrust;
+use pico_core::log_event::HandshakeError;
 use pico_core::{Instant, Outbox};
 use pico_io::transport::wire::preface::{Facts, Preface, Rejection, Verdict};
 use pico_shell::tls::TlsPort;
@@ -279,7 +279,7 @@ fn pending_preface_shares_the_handshake_timeout_and_limit() {
     let due = Instant::ZERO + Duration::from_secs(10);
     assert_eq!((handshakes.count(Port::Proxy), handshakes.deadline()), (1, Some(due)));
     assert_eq!(handshakes.late(due), Some(conn()));
-    assert!(handshakes.distrust(due, &mut channel, Some(Distrust::Late)).is_none());
+    assert!(handshakes.report_failure(due, &mut channel, Some(HandshakeError::Late)).is_none());
     assert!(!wires.is_full(49, 49) && wires.is_full(50, 50));
 }
 

@@ -6,7 +6,7 @@ use crate::wire::kit::{Authority, Pair};
 use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;
 use pico_core::host::Port;
-use pico_core::note::{Distrust, TlsError};
+use pico_core::log_event::{HandshakeError, TlsError};
 use pico_shell::wire::{Channel, Event, Origin, Session as _, Socket, Stop, Tls, Wire};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::server::WebPkiClientVerifier;
@@ -88,7 +88,7 @@ fn talk(one: &mut Tls, two: &mut Tls) -> (Vec<Event>, Vec<Event>) {
 }
 
 /// Exchanges bytes for ten rounds and returns the error of each end, if any.
-fn fail(one: &mut Tls, two: &mut Tls) -> [Option<Distrust>; 2] {
+fn fail(one: &mut Tls, two: &mut Tls) -> [Option<HandshakeError>; 2] {
     let mut ends = [None, None];
     for _ in 0..10 {
         pass(one, two);
@@ -222,7 +222,8 @@ fn both_peers_report_an_unknown_certificate_issuer() {
         let ends = fail(&mut one, &mut two);
         assert_eq!(
             ends,
-            [TlsError::UnknownIssuer, TlsError::Refused(48)].map(|why| Some(Distrust::Tls(why)))
+            [TlsError::UnknownIssuer, TlsError::Refused(48)]
+                .map(|why| Some(HandshakeError::Tls(why)))
         );
         assert!(!one.is_open() && !two.is_open());
         assert_eq!([one.cut(), two.cut()], ends, "the error must persist");
@@ -234,7 +235,7 @@ fn certificate_for_another_host_name_is_rejected() {
     let name = "other.test".try_into().unwrap();
     let mut one = Tls::dial(client(&TLS13, &CA).into(), name).unwrap();
     let mut two = Tls::accept(server().into()).unwrap();
-    assert_eq!(fail(&mut one, &mut two)[0], Some(Distrust::Tls(TlsError::WrongName)));
+    assert_eq!(fail(&mut one, &mut two)[0], Some(HandshakeError::Tls(TlsError::WrongName)));
 }
 
 #[test]
@@ -245,7 +246,7 @@ fn alpn_mismatch_is_reported_to_both_peers() {
     let ends = fail(&mut one, &mut two);
     assert_eq!(
         ends,
-        [TlsError::Refused(120), TlsError::Incompatible].map(|why| Some(Distrust::Tls(why)))
+        [TlsError::Refused(120), TlsError::Incompatible].map(|why| Some(HandshakeError::Tls(why)))
     );
 }
 
@@ -261,8 +262,8 @@ fn missing_client_certificate_is_reported_to_both_peers() {
         let config = builder.with_single_cert(HOST.chain(), HOST.key()).unwrap();
         let (mut one, mut two) = ends(client(version, &CA), config);
         let [told, why] = fail(&mut one, &mut two);
-        assert_eq!(why, Some(Distrust::Tls(TlsError::NoCertificate)));
-        assert!(matches!(told, Some(Distrust::Tls(TlsError::Refused(_)))), "{told:?}");
+        assert_eq!(why, Some(HandshakeError::Tls(TlsError::NoCertificate)));
+        assert!(matches!(told, Some(HandshakeError::Tls(TlsError::Refused(_)))), "{told:?}");
     }
 }
 
@@ -274,11 +275,15 @@ fn tampered_record_is_rejected_and_reported_to_both_peers() {
         let mut sent = drain(&mut one);
         *sent.last_mut().unwrap() ^= 1;
         two.received(sent);
-        assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Broken)));
-        assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Broken)), "the error must persist");
+        assert_eq!(two.poll(), Err(HandshakeError::Tls(TlsError::Broken)));
+        assert_eq!(
+            two.poll(),
+            Err(HandshakeError::Tls(TlsError::Broken)),
+            "the error must persist"
+        );
         assert_eq!(two.seal(&outbox(b"more")), 0);
         pass(&mut two, &mut one);
-        assert_eq!(one.poll(), Err(Distrust::Tls(TlsError::Refused(20))));
+        assert_eq!(one.poll(), Err(HandshakeError::Tls(TlsError::Refused(20))));
     }
 }
 
@@ -295,7 +300,7 @@ fn events_before_a_corrupt_record_are_delivered_before_the_error() {
     *sent.last_mut().unwrap() ^= 1;
     two.received(sent);
     let told = std::iter::repeat_with(|| two.poll()).take(4).collect::<Vec<_>>();
-    let broken = Err(Distrust::Tls(TlsError::Broken));
+    let broken = Err(HandshakeError::Tls(TlsError::Broken));
     assert_eq!(
         told,
         [Ok(Some(Event::Open)), Ok(Some(Event::Negotiated(None))), broken.clone(), broken]
@@ -312,7 +317,7 @@ fn no_alert_is_sent_after_close_notify() {
         let mut sent = drain(&mut one);
         *sent.last_mut().unwrap() ^= 1;
         two.received(sent);
-        assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Broken)));
+        assert_eq!(two.poll(), Err(HandshakeError::Tls(TlsError::Broken)));
         assert!(two.outbox().is_empty());
     }
 }
@@ -339,7 +344,7 @@ fn stream_cut_by_key_exhaustion_does_not_look_complete() {
 fn plain_http_on_a_tls_port_gets_a_plain_400_response() {
     let mut two = Tls::accept(server().into()).unwrap();
     two.received(BytesMut::from(&b"G"[..]));
-    assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Clear)));
+    assert_eq!(two.poll(), Err(HandshakeError::Tls(TlsError::Clear)));
     let answer = String::from_utf8(drain(&mut two).to_vec()).unwrap();
     let (head, body) = answer.split_once("\r\n\r\n").unwrap();
     assert!(head.starts_with("HTTP/1.1 400 Bad Request\r\n"), "{head}");
@@ -351,7 +356,7 @@ fn plain_http_on_a_tls_port_gets_a_plain_400_response() {
 fn non_tls_bytes_are_rejected_with_an_alert() {
     let mut two = Tls::accept(server().into()).unwrap();
     two.received(BytesMut::from(&[0; 64][..]));
-    assert_eq!(two.poll(), Err(Distrust::Tls(TlsError::Broken)));
+    assert_eq!(two.poll(), Err(HandshakeError::Tls(TlsError::Broken)));
     assert_eq!(drain(&mut two).first(), Some(&21));
 }
 
@@ -384,7 +389,7 @@ fn fragmented_oversized_client_hello_is_rejected_with_bounded_memory() {
         two.received(BytesMut::from(&[22, 3, 1, 0, 1, byte][..]));
         came += 6;
         if let Err(why) = two.poll() {
-            assert_eq!(why, Distrust::Tls(TlsError::Broken));
+            assert_eq!(why, HandshakeError::Tls(TlsError::Broken));
             break;
         }
     }

@@ -9,7 +9,7 @@ use pico_core::host::{Action, Fault, Host as _, Input, Port, Wire};
 use pico_core::id::{ConnId, ConnIds, Side};
 use pico_core::internal::forward::{Failure, Forwarder, Message, Options, Report};
 use pico_core::internal::host::ATTEMPT_DELAY;
-use pico_core::note::ProxyError;
+use pico_core::log_event::ProxyError;
 use pico_core::{Instant, Limits, Machine as _, Reason, Seed};
 use pico_sim::laws::forward::{accept_handshake, options};
 use std::net::SocketAddr;

@@ -5,7 +5,7 @@ use crate::sys::platform::Platform;
 use crate::sys::thread::lock;
 use pico_core::host::Fault;
 use pico_core::internal::acme::{Request, Response};
-use pico_core::note::TlsError;
+use pico_core::log_event::TlsError;
 use std::path::PathBuf;
 use std::sync::Mutex;
 use std::time::Duration;

@@ -4,6 +4,7 @@
 
 pub(crate) mod admin;
 mod handshakes;
+mod methods;
 mod noise;
 mod plain_http;
 mod post;

@@ -3,7 +3,7 @@
 use crate::transport::wire::{Event, Noise, Session};
 use bytes::BytesMut;
 use pico_core::Outbox;
-use pico_core::note::Distrust;
+use pico_core::log_event::HandshakeError;
 
 impl Noise {
     /// Passes received bytes to the session. See [`Session::received`].
@@ -12,7 +12,7 @@ impl Noise {
     }
 
     /// Returns the next event. See [`Session::poll`].
-    pub fn poll(&mut self) -> Result<Option<Event>, Distrust> {
+    pub fn poll(&mut self) -> Result<Option<Event>, HandshakeError> {
         Session::poll(self)
     }
 
@@ -42,7 +42,7 @@ impl Noise {
     }
 
     /// Reports that the socket closed unexpectedly. See [`Session::cut`].
-    pub fn cut(&mut self) -> Option<Distrust> {
+    pub fn cut(&mut self) -> Option<HandshakeError> {
         Session::cut(self)
     }
 }

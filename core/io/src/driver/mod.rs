@@ -36,7 +36,7 @@ use acceptor::Acceptor;
 use datagrams::Datagrams;
 use mail::Post;
 use pico_core::host::{Address, Host, Port};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Instant, settle};
 use ready::{SourceWaker, Token};
 use sockets::Sockets;
@@ -63,19 +63,18 @@ pub struct Wiring<L> {
     /// The factory for the transports (plain, TLS or Noise) of this driver's connections.
     pub wires: Wires,
     /// The callback that receives the state machine's events.
-    pub notes: Notes,
+    pub notes: LogSink,
 }
 
 /// An event handler: the callback that receives a state machine's events, for example to log them.
-#[doc(alias("EventHandler", "EventSink"))]
-pub type Notes = Arc<dyn Fn(Note) + Send + Sync>;
+pub type LogSink = Arc<dyn Fn(LogEvent) + Send + Sync>;
 
 impl<L> Wiring<L> {
     /// Creates a configuration without listeners or encryption that discards all events.
     #[doc(hidden)]
     pub fn plain(clock: Clock, post: &Post<L>, me: Address) -> Self {
-        let (post, notes, wires) = (post.clone(), Arc::new(|_| ()), Wires::plain());
-        Self { clock, post, me, ports: Vec::new(), datagrams: None, wires, notes }
+        let (post, log_sink, wires) = (post.clone(), Arc::new(|_| ()), Wires::plain());
+        Self { clock, post, me, ports: Vec::new(), datagrams: None, wires, notes: log_sink }
     }
 }
 
@@ -100,7 +99,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
     /// Creates a driver for `host`. Call this inside [`Platform::block_on`], on the thread that
     /// will poll the driver.
     pub fn new(host: H, wiring: Wiring<H::Letter>) -> io::Result<Self> {
-        let Wiring { clock, post, me, ports, datagrams, wires, notes } = wiring;
+        let Wiring { clock, post, me, ports, datagrams, wires, notes: log_sink } = wiring;
         let ready = match post.mailbox(me) {
             Some(mailbox) => Arc::clone(&mailbox.ready),
             None => {
@@ -116,7 +115,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
         let datagrams = datagrams.map(|bound| Datagrams::open(bound, &ready)).transpose()?;
         let alarm = DeadlineTimer::new(ready.waker(Token::Alarm));
         let udp_ports = post.mailbox(me).map(mail::Mailbox::take_udp_ports).unwrap_or_default();
-        let mut sockets = Sockets::new(ready, post, me, acceptors, datagrams, wires, notes);
+        let mut sockets = Sockets::new(ready, post, me, acceptors, datagrams, wires, log_sink);
         udp_ports.into_iter().try_for_each(|port| sockets.udp.ports.open(port))?;
         Ok(Self { host, sockets, alarm, clock, sources: Vec::new() })
     }

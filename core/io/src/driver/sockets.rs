@@ -10,7 +10,7 @@ pub mod scheduler;
 #[cfg(target_os = "linux")]
 mod tests;
 
-use super::Notes;
+use super::LogSink;
 use super::acceptor::Acceptor;
 use super::connection::{Connection, Socket};
 use super::datagrams::Datagrams;
@@ -36,7 +36,7 @@ use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, PortCha
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::internal::agent::InProcess;
 use pico_core::internal::server::Protocol;
-use pico_core::note::{Distrust, Note};
+use pico_core::log_event::{HandshakeError, LogEvent};
 use pico_core::{Instant, Outbox, Turn, Wall};
 use public_ports::PublicPorts;
 use scheduler::{BURST, Io, Scheduler, Slot};
@@ -69,7 +69,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     handshakes: PendingHandshakes,
     resolver: Resolver<P>,
     buffer: ReadBuffer,
-    notes: Notes,
+    log_sink: LogSink,
     now: Instant,
     /// The wall-clock time last passed to the state machine.
     wall: Option<Wall>,
@@ -85,7 +85,7 @@ impl<P: Platform, L> Sockets<P, L> {
         acceptors: Vec<Acceptor<P>>,
         datagrams: Option<Datagrams<P>>,
         wires: Wires,
-        notes: Notes,
+        log_sink: LogSink,
     ) -> Self {
         let listeners = Listeners::new(acceptors, post.balancer(me));
         let mut scheduler = Scheduler::new(BURST);
@@ -113,7 +113,7 @@ impl<P: Platform, L> Sockets<P, L> {
             handshakes: PendingHandshakes::default(),
             resolver: Resolver::new(),
             buffer: ReadBuffer::default(),
-            notes,
+            log_sink,
             now: Instant::ZERO,
             wall: None,
             wall_due: Instant::ZERO,
@@ -136,7 +136,7 @@ impl<P: Platform, L> Sockets<P, L> {
         }
         while let Some(conn) = self.handshakes.late(now) {
             self.notify_handshake_failure(host, conn);
-            self.report_handshake_failure(conn, Some(Distrust::Late));
+            self.report_handshake_failure(conn, Some(HandshakeError::Late));
             self.remove_connection(conn);
         }
         self.resets.tick(now);
@@ -322,23 +322,23 @@ impl<P: Platform, L> Sockets<P, L> {
     }
 
     /// Emits a rate-limited event if the connection has failed its handshake or authentication.
-    fn report_handshake_failure(&mut self, conn: ConnId, why: Option<Distrust>) {
+    fn report_handshake_failure(&mut self, conn: ConnId, why: Option<HandshakeError>) {
         let Some(Connection { channel, .. }) = self.connections.get_mut(conn) else { return };
-        let timed_out = why == Some(Distrust::Late);
+        let timed_out = why == Some(HandshakeError::Late);
         if let Some((it, suppressed)) = self.handshakes.rejection(self.now, channel, timed_out) {
             log::connection_rejected(it.port, channel.peer(), (it.why, it.hint), suppressed);
             return;
         }
-        let note = self.handshakes.distrust(self.now, channel, why);
-        let is_reported = note.is_some();
-        match (note, channel.tls_rejection()) {
-            // `TlsError` has no variant for this cause, so the note would blame the peer.
-            (Some(Note::TlsFailed { port, peer, suppressed, .. }), Some(rejection))
+        let event = self.handshakes.report_failure(self.now, channel, why);
+        let is_reported = event.is_some();
+        match (event, channel.tls_rejection()) {
+            // `TlsError` has no variant for this cause, so the log event would blame the peer.
+            (Some(LogEvent::TlsFailed { port, peer, suppressed, .. }), Some(rejection))
                 if rejection.is_missing_certificate() =>
             {
                 log::tls::inbound_failed(port, peer, &rejection.reason, suppressed);
             }
-            (note, _) => note.into_iter().for_each(&*self.notes),
+            (event, _) => event.into_iter().for_each(&*self.log_sink),
         }
         let Some(rejection) = channel.tls_rejection() else { return };
         let (why, hint) = (&rejection.reason, rejection.remedy);
@@ -524,7 +524,7 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
                 }
             }
             Action::Letter { to, letter } => self.messages.send(to, letter),
-            Action::Note(note) => (self.notes)(note),
+            Action::Note(event) => (self.log_sink)(event),
             Action::Done => self.done = true,
         }
     }

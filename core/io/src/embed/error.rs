@@ -7,7 +7,7 @@ use crate::run::Failure;
 use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::internal::forward;
-use pico_core::note::{ProxyError, Why};
+use pico_core::log_event::{DisconnectReason, ProxyError};
 use std::io;
 
 /// An error from a client or a server.
@@ -78,15 +78,15 @@ impl Error {
     }
 
     /// Describes why an endpoint has no tunnel to `server`.
-    pub(super) fn of_outage(why: Why, server: &str, endpoint: &str) -> Self {
+    pub(super) fn of_outage(why: DisconnectReason, server: &str, endpoint: &str) -> Self {
         let kind = match why {
-            Why::Fault(fault) => of_fault(fault),
-            Why::Status(status) => of_status(status),
-            Why::Reason(Reason::Unauthenticated) => ErrorKind::Unauthorized,
-            Why::Reason(Reason::Forbidden) => ErrorKind::Forbidden,
-            Why::Reason(_) => ErrorKind::Unreachable,
+            DisconnectReason::Fault(fault) => of_fault(fault),
+            DisconnectReason::Status(status) => of_status(status),
+            DisconnectReason::Reason(Reason::Unauthenticated) => ErrorKind::Unauthorized,
+            DisconnectReason::Reason(Reason::Forbidden) => ErrorKind::Forbidden,
+            DisconnectReason::Reason(_) => ErrorKind::Unreachable,
         };
-        let by_gateway = matches!(why, Why::Fault(fault) if outage::is_denial(fault));
+        let by_gateway = matches!(why, DisconnectReason::Fault(fault) if outage::is_denial(fault));
         let why = name_methods(&outage::describe_outage(why, endpoint));
         let message = format!("{endpoint}: no tunnel to {server}: {why}{}", token_hint(kind));
         Self { by_gateway, ..Self::new(kind, &message) }

@@ -16,7 +16,7 @@ use pico_core::Instant;
 use pico_core::agent;
 use pico_core::agent::BearerToken;
 use pico_core::internal::forward;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::routing::EndpointId;
 use std::sync::Arc;
 
@@ -113,8 +113,10 @@ impl Job {
             Some(Work::Tunnel(mut config)) => {
                 config.settings.token = token;
                 let own = inbox.clone();
-                let notes = Arc::new(move |note| own.send(Input::Note(id, Box::new(note))));
-                let plan = Plan::new(*config, notes)?.with_events(|event| log::agent_event(&event));
+                let log_sink =
+                    Arc::new(move |log_event| own.send(Input::Log(id, Box::new(log_event))));
+                let plan =
+                    Plan::new(*config, log_sink)?.with_events(|event| log::agent_event(&event));
                 self.running = Some(Running::Tunnel(plan.mailboxes()));
                 let agent = plan.start::<P>()?;
                 Ok(Some(Box::pin(async move {
@@ -211,33 +213,33 @@ impl Job {
 
     /// Handles an event of a tunnel's agent. Returns the event to publish, and the error if the
     /// agent failed to connect.
-    pub(super) fn on_note(&mut self, note: Note) -> (Option<Event>, Option<Error>) {
+    pub(super) fn on_log_event(&mut self, log_event: LogEvent) -> (Option<Event>, Option<Error>) {
         // A listener that has been dropped refuses calls on purpose.
-        if !(self.draining && matches!(note, Note::ServiceUnreachable { .. })) {
-            log::event(&note);
+        if !(self.draining && matches!(log_event, LogEvent::ServiceUnreachable { .. })) {
+            log::event(&log_event);
         }
         let endpoint = self.endpoint.clone();
         #[expect(clippy::wildcard_enum_match_arm, reason = "other events are only logged")]
-        let (event, error) = match note {
-            Note::Online { .. } => {
+        let (event, error) = match log_event {
+            LogEvent::Online { .. } => {
                 self.has_news = true;
                 (None, None)
             }
-            Note::PublicUrls { urls, .. } => {
+            LogEvent::PublicUrls { urls, .. } => {
                 self.status.update(|status| status.urls = urls);
                 self.has_news = true;
                 (None, None)
             }
-            Note::Offline { server, why, retry: retry_in, .. } => {
+            LogEvent::Offline { server, why, retry: retry_in, .. } => {
                 self.has_news = false;
                 let error = Error::of_outage(why, &server, &endpoint);
                 let event = Event::Reconnecting { endpoint, error: error.clone(), retry_in };
                 (Some(event), Some(error))
             }
-            Note::Rejected { status, code, .. } => {
+            LogEvent::Rejected { status, code, .. } => {
                 (None, Some(Error::of_rejection(status, &code, &endpoint)))
             }
-            Note::Draining { calls: in_flight } => {
+            LogEvent::Draining { calls: in_flight } => {
                 self.has_news = false;
                 (Some(Event::Draining { endpoint, in_flight }), None)
             }
@@ -248,7 +250,7 @@ impl Job {
     }
 
     /// Returns the `Online` event if one is due. The agent reports the URLs separately, so call this
-    /// after all of its pending notes.
+    /// after all of its pending log events.
     pub(super) fn take_online(&mut self) -> Option<Event> {
         std::mem::take(&mut self.has_news).then(|| {
             self.published = true;

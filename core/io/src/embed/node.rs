@@ -4,7 +4,7 @@ use super::watch::Watch;
 use super::{Error, ErrorKind};
 use crate::config::{SERVER_KEYS, Server};
 use crate::driver::mail::Post;
-use crate::driver::{Notes, process};
+use crate::driver::{LogSink, process};
 use crate::embed::load_balancer::{Backend, Balancer, Directory};
 use crate::log;
 use crate::parse::text;
@@ -15,8 +15,8 @@ use crate::sys::thread::{lock, spawn};
 use crate::transport::wire::Wires;
 use pico_core::host::Port;
 use pico_core::internal::server::ToNode;
+use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
-use pico_core::note::Note;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::panic::catch_unwind;
 use std::path::Path;
@@ -76,14 +76,14 @@ impl Node {
         let is_tls = server.tls_ports.iter().any(|tls| tls.port() == Port::Proxy);
         let status = Arc::<Watch<Status>>::default();
         let (seen, log) = (Arc::clone(&status), log::events());
-        let notes: Notes = Arc::new(move |note| {
-            if let Note::Joined { .. } = note {
+        let log_sink: LogSink = Arc::new(move |log_event| {
+            if let LogEvent::Joined { .. } = log_event {
                 seen.update(|status| status.joined = true);
             }
-            log(note);
+            log(log_event);
         });
-        let (notes, fatal) = watch_for_exit(notes, server.join_timeout);
-        let plan = Plan::bind(server, notes)?.with_events(|event| log::node_event(&event));
+        let (log_sink, fatal) = watch_for_exit(log_sink, server.join_timeout);
+        let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
         plan.log_ports()?;
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
         let (addresses, post) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());

@@ -11,7 +11,7 @@ use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use pico_core::Instant;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use std::collections::BTreeMap;
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -25,7 +25,7 @@ pub(super) enum Input {
     Drain(u64),
     Subscribe(Subscriber),
     Shutdown,
-    Note(u64, Box<Note>),
+    Log(u64, Box<LogEvent>),
     /// The service has accepted a connection.
     Opened(u64),
     /// A node has denied an attempt to resume a connection.
@@ -81,7 +81,7 @@ impl Drop for Mailbox {
 struct Worker<P: Platform> {
     tasks: BTreeMap<Source, (Task<'static>, Waker)>,
     jobs: BTreeMap<u64, Job>,
-    /// The jobs that have received notes since the inbox was last empty.
+    /// The jobs that have received log events since the inbox was last empty.
     noted: Vec<u64>,
     tokens: Tokens,
     /// The last failure to renew the token, so that a broken file is reported only once.
@@ -184,12 +184,13 @@ impl<P: Platform> Worker<P> {
                 self.stopping = true;
                 self.select(|_| true).into_iter().for_each(|id| self.drain(id));
             }
-            Input::Note(id, note) => {
+            Input::Log(id, log_event) => {
                 let Some(job) = self.jobs.get_mut(&id) else { return };
-                let is_final = matches!(*note, Note::Rejected { .. });
+                let is_final = matches!(*log_event, LogEvent::Rejected { .. });
                 // The agent retries at once if the rejected token has already been replaced.
-                let is_outdated = matches!(*note, Note::Offline { retry: Duration::ZERO, .. });
-                let (event, error) = job.on_note(*note);
+                let is_outdated =
+                    matches!(*log_event, LogEvent::Offline { retry: Duration::ZERO, .. });
+                let (event, error) = job.on_log_event(*log_event);
                 let error = error.filter(|error| !(is_outdated && error.concerns_token()));
                 self.noted.push(id);
                 if let Some(event) = event {

@@ -1,10 +1,10 @@
-//! Converts the state machines' events ([`Note`]) to `tracing` events.
+//! Converts the state machines' events ([`LogEvent`]) to `tracing` events.
 
 use super::Part;
 use super::outage::{describe_outage, millis, mtu_hint, refusal};
 use pico_core::Reason;
 use pico_core::host::Port;
-use pico_core::note::{Gone, Note, Request, Why};
+use pico_core::log_event::{Departure, DisconnectReason, LogEvent, Request};
 use pico_core::routing::Place;
 use std::fmt::Display;
 use std::net::SocketAddr;
@@ -25,107 +25,111 @@ macro_rules! for_port {
 }
 
 /// Logs an event. Fields are formatted only if the event's level is enabled.
-pub fn event(note: &Note) {
-    match note {
-        Note::Request(request) => request_event(request),
-        Note::Registered { endpoint, peer } => {
+pub fn event(event: &LogEvent) {
+    match event {
+        LogEvent::Request(request) => request_event(request),
+        LogEvent::Registered { endpoint, peer } => {
             info!(target: UPSTREAM, %endpoint, %peer, "upstream registered");
         }
-        Note::RegisteredBy { endpoint, peer, subject } => {
+        LogEvent::RegisteredBy { endpoint, peer, subject } => {
             // A string field is quoted, so the subject cannot imitate other fields.
             let subject = subject.as_str();
             info!(target: UPSTREAM, %endpoint, %peer, subject, "upstream registered");
         }
-        Note::Unregistered { endpoint, reason } => {
+        LogEvent::Unregistered { endpoint, reason } => {
             let (code, hint) = (reason.told().code, mtu_hint(*reason));
             let reason = describe_departure(*reason);
             info!(target: UPSTREAM, %endpoint, code, %reason, hint, "upstream gone");
         }
-        Note::Refused { port, peer, reason, suppressed } => {
+        LogEvent::Refused { port, peer, reason, suppressed } => {
             let suppressed = Some(*suppressed).filter(|count| *count > 0);
             refused(*port, *peer, *reason, suppressed);
         }
-        Note::AgentRefused { .. } => agent_refused(note),
-        Note::Denied { .. } => denied(note),
-        Note::Online { endpoint, service, node, rtt } => {
+        LogEvent::AgentRefused { .. } => agent_refused(event),
+        LogEvent::Denied { .. } => denied(event),
+        LogEvent::Online { endpoint, service, node, rtt } => {
             let rtt_ms = millis(*rtt);
             info!(target: TUNNEL, %endpoint, %service, %node, rtt_ms, "online");
         }
-        Note::Moving { endpoint, service, node } => {
+        LogEvent::Moving { endpoint, service, node } => {
             let hint = "the agent is replacing this tunnel, which serves requests until then";
             info!(target: TUNNEL, %endpoint, %service, %node, hint, "asked to connect elsewhere");
         }
-        Note::Offline { endpoint, service, server, why, retry } => {
+        LogEvent::Offline { endpoint, service, server, why, retry } => {
             let (why, retry_ms) = (describe_outage(*why, endpoint), millis(*retry));
             warn!(target: TUNNEL, %endpoint, %service, %server, why, retry_ms, "offline");
         }
-        Note::TunnelUp { endpoint, service, node, rtt } => {
+        LogEvent::TunnelUp { endpoint, service, node, rtt } => {
             let rtt_ms = millis(*rtt);
             info!(target: TUNNEL, %endpoint, %service, %node, rtt_ms, "one more tunnel");
         }
-        Note::TunnelDown { .. } => tunnel_down(note),
-        Note::PublicUrls { endpoint, service, urls } => {
+        LogEvent::TunnelDown { .. } => tunnel_down(event),
+        LogEvent::PublicUrls { endpoint, service, urls } => {
             info!(target: TUNNEL, %endpoint, %service, urls = urls.join(" "), "public");
         }
-        Note::Rejected { endpoint, service, status, code } => {
+        LogEvent::Rejected { endpoint, service, status, code } => {
             rejected(endpoint, service, *status, code);
         }
-        Note::ServiceUnreachable { endpoint, service, fault } => {
+        LogEvent::ServiceUnreachable { endpoint, service, fault } => {
             let fault = super::outage::service_fault(service, *fault);
             warn!(target: SERVICE, %endpoint, %service, %fault, "service unreachable");
         }
-        Note::BadResponse { endpoint, service, defect } => {
+        LogEvent::BadResponse { endpoint, service, defect } => {
             warn!(target: SERVICE, %endpoint, %service, why = %defect, "bad response");
         }
-        Note::Exceeded { quota, owner, suppressed } => {
+        LogEvent::Exceeded { quota, owner, suppressed } => {
             let suppressed = Some(*suppressed).filter(|count| *count > 0);
             let hint = "a quota or rate limit was exceeded; if this load is expected, raise the \
                 setting named in the quota field";
             warn!(target: PROCESS, quota, %owner, suppressed, hint, "a quota is used up");
         }
-        Note::Revoked { what, name } => info!(target: PROCESS, what, name, "revoked"),
-        Note::NodeFound { node, addr } => info!(target: CLUSTER, %node, %addr, "node found"),
-        Note::NodeGone { node, why: Gone::Dead } => warn!(target: CLUSTER, %node, "node is dead"),
-        Note::NodeGone { node, why: Gone::Left } => info!(target: CLUSTER, %node, "node has left"),
-        Note::NodeGone { node, why: Gone::Restarted } => {
+        LogEvent::Revoked { what, name } => info!(target: PROCESS, what, name, "revoked"),
+        LogEvent::NodeFound { node, addr } => info!(target: CLUSTER, %node, %addr, "node found"),
+        LogEvent::NodeGone { node, why: Departure::Dead } => {
+            warn!(target: CLUSTER, %node, "node is dead")
+        }
+        LogEvent::NodeGone { node, why: Departure::Left } => {
+            info!(target: CLUSTER, %node, "node has left")
+        }
+        LogEvent::NodeGone { node, why: Departure::Restarted } => {
             info!(target: CLUSTER, %node, "node has restarted");
         }
-        Note::Alone { seed, why } => {
+        LogEvent::Alone { seed, why } => {
             let hint = "cannot join the cluster through this seed address; check cluster.join and \
                 that the gossip port is reachable over TCP and UDP";
             warn!(target: CLUSTER, %seed, %why, hint, "alone: no other node was found");
         }
-        Note::Deserted => {
+        LogEvent::Deserted => {
             let hint = "exiting because the node could not join within cluster.join-timeout and \
                 cluster.abort-if-join-fails is set; check cluster.join";
             error!(target: CLUSTER, hint, "no node of cluster.join was found in time");
         }
-        Note::LinkUp { node, again: false } => info!(target: CLUSTER, %node, "link up"),
-        Note::LinkUp { node, again: true } => info!(target: CLUSTER, %node, "link is back"),
-        Note::LinkDown { node, why: Some(why) } => link_lost(node, *why),
-        Note::LinkDown { node, why: None } => info!(target: CLUSTER, %node, "link closed"),
-        Note::Joined { nodes, complete } => joined(*nodes, *complete),
-        Note::Rebalancing { held, share } => {
+        LogEvent::LinkUp { node, again: false } => info!(target: CLUSTER, %node, "link up"),
+        LogEvent::LinkUp { node, again: true } => info!(target: CLUSTER, %node, "link is back"),
+        LogEvent::LinkDown { node, why: Some(why) } => link_lost(node, *why),
+        LogEvent::LinkDown { node, why: None } => info!(target: CLUSTER, %node, "link closed"),
+        LogEvent::Joined { nodes, complete } => joined(*nodes, *complete),
+        LogEvent::Rebalancing { held, share } => {
             let hint = "rebalancing tunnels across the cluster";
             info!(
                 target: CLUSTER, held, share, hint,
                 "holds more than its share: agents are asked to move"
             );
         }
-        Note::Untrusted { peer, why, suppressed } => {
+        LogEvent::Untrusted { peer, why, suppressed } => {
             let suppressed = Some(*suppressed).filter(|count| *count > 0);
             warn!(target: CLUSTER, %peer, %why, suppressed, "not trusted");
         }
-        Note::TlsFailed { port, peer, why, suppressed } => {
+        LogEvent::TlsFailed { port, peer, why, suppressed } => {
             tls_failed(*port, *peer, why, Some(*suppressed).filter(|count| *count > 0));
         }
-        Note::Namesake { peer } => {
+        LogEvent::Namesake { peer } => {
             let hint =
                 "exiting because of a duplicate node ID; give each node a unique cluster.node-id";
             error!(target: CLUSTER, %peer, hint, "another node has the same cluster.node-id");
         }
-        Note::Draining { calls } => info!(target: PROCESS, calls, "draining"),
-        Note::Drained { cut } => info!(target: PROCESS, cut, "drained"),
+        LogEvent::Draining { calls } => info!(target: PROCESS, calls, "draining"),
+        LogEvent::Drained { cut } => info!(target: PROCESS, cut, "drained"),
     }
 }
 
@@ -155,8 +159,10 @@ fn rejected(endpoint: &str, service: &str, status: u16, code: &str) {
 }
 
 /// Logs that a listener lost a tunnel or could not open an additional one.
-fn tunnel_down(note: &Note) {
-    let Note::TunnelDown { endpoint, service, node, server, why, retry } = note else { return };
+fn tunnel_down(event: &LogEvent) {
+    let LogEvent::TunnelDown { endpoint, service, node, server, why, retry } = event else {
+        return;
+    };
     let (why, retry_ms) = (describe_outage(*why, endpoint), millis(*retry));
     if node.is_empty() {
         let hint =
@@ -172,8 +178,10 @@ fn tunnel_down(note: &Note) {
 }
 
 /// Logs that an agent was not allowed to register an endpoint.
-fn agent_refused(note: &Note) {
-    let Note::AgentRefused { endpoint, subject, peer, reason, suppressed } = note else { return };
+fn agent_refused(event: &LogEvent) {
+    let LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed } = event else {
+        return;
+    };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
     let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
     let (code, reason) = (reason.told().code, describe_refusal(Port::Upstream, *reason));
@@ -184,8 +192,8 @@ fn agent_refused(note: &Note) {
 }
 
 /// Logs that an endpoint rule denied a request.
-fn denied(note: &Note) {
-    let Note::Denied { endpoint, rule, client, reason, suppressed } = note else { return };
+fn denied(event: &LogEvent) {
+    let LogEvent::Denied { endpoint, rule, client, reason, suppressed } = event else { return };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
     let code = reason.told().code;
     info!(
@@ -245,17 +253,17 @@ fn request_event(request: &Request) {
 }
 
 /// Logs that the link to another node failed.
-fn link_lost(node: &str, why: Why) {
-    let hint = if let Why::Reason(reason) = why { mtu_hint(reason) } else { None };
+fn link_lost(node: &str, why: DisconnectReason) {
+    let hint = if let DisconnectReason::Reason(reason) = why { mtu_hint(reason) } else { None };
     warn!(target: CLUSTER, %node, why = describe_link_failure(why), hint, "link lost");
 }
 
 /// Describes why a link between two nodes failed.
-fn describe_link_failure(why: Why) -> String {
+fn describe_link_failure(why: DisconnectReason) -> String {
     match why {
-        Why::Status(status) => format!("the peer returned {status}"),
-        Why::Reason(reason) => reason.to_string(),
-        Why::Fault(_) => describe_outage(why, ""),
+        DisconnectReason::Status(status) => format!("the peer returned {status}"),
+        DisconnectReason::Reason(reason) => reason.to_string(),
+        DisconnectReason::Fault(_) => describe_outage(why, ""),
     }
 }
 

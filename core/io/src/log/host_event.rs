@@ -1,4 +1,4 @@
-//! Converts the events that hosts report beside their notes ([`Event`]) to `tracing` events.
+//! Converts the events that hosts report beside their log events ([`Event`]) to `tracing` events.
 
 use super::Part;
 use super::event::{CLUSTER, PROCESS, UPSTREAM};

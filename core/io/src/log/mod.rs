@@ -34,7 +34,7 @@ pub use escape::{escape, escape_lines};
 pub use event::event;
 pub use host_event::{agent_event, node_event};
 pub use levels::{Format, Level, Levels, Logs, Part};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 pub use process::*;
 pub(crate) use reload::*;
 use std::io::{self, IsTerminal as _};
@@ -78,7 +78,7 @@ fn filter(level: Level) -> LevelFilter {
     }
 }
 
-/// Returns an event handler that writes each [`Note`] to the log.
-pub fn events() -> Arc<dyn Fn(Note) + Send + Sync> {
-    Arc::new(|note| event(&note))
+/// Returns an event handler that writes each [`LogEvent`] to the log.
+pub fn events() -> Arc<dyn Fn(LogEvent) + Send + Sync> {
+    Arc::new(|log_event| event(&log_event))
 }

@@ -6,56 +6,60 @@ use pico_core::host::Fault;
 use pico_core::internal::agent::LOGIN_UNSUPPORTED;
 use pico_core::internal::agent::socket_fault;
 use pico_core::internal::tcp;
-use pico_core::note::{ProxyError, TlsError, Why};
+use pico_core::log_event::{DisconnectReason, ProxyError, TlsError};
 use std::sync::OnceLock;
 use std::time::Duration;
 
 /// Describes why a tunnel for `endpoint` is down.
-pub fn describe_outage(why: Why, endpoint: &str) -> String {
+pub fn describe_outage(why: DisconnectReason, endpoint: &str) -> String {
     match why {
         // TCP connects with small packets, but a TLS handshake needs large ones.
-        Why::Fault(fault @ Fault::TimedOut) => {
+        DisconnectReason::Fault(fault @ Fault::TimedOut) => {
             format!("{fault} (if the port is reachable, check the MTU of the network path)")
         }
-        Why::Fault(fault) => describe_fault(fault, "connect"),
+        DisconnectReason::Fault(fault) => describe_fault(fault, "connect"),
         // A connection that closes without any response usually means that the address is not an
         // upstream port.
-        Why::Reason(Reason::UpstreamLost) => {
+        DisconnectReason::Reason(Reason::UpstreamLost) => {
             format!("the connection closed without a response; {WRONG_PORT}")
         }
-        Why::Reason(Reason::BadResponse) => format!("the response is not HTTP; {WRONG_PORT}"),
-        Why::Reason(Reason::Unauthenticated) => {
+        DisconnectReason::Reason(Reason::BadResponse) => {
+            format!("the response is not HTTP; {WRONG_PORT}")
+        }
+        DisconnectReason::Reason(Reason::Unauthenticated) => {
             format!("the server no longer accepts the token{}", diagnose_token(401, endpoint))
         }
-        Why::Reason(Reason::NotImplemented) => NO_TCP.into(),
-        Why::Reason(Reason::UpgradeRequired) => NO_LOGIN.into(),
-        Why::Reason(reason) => match mtu_hint(reason) {
+        DisconnectReason::Reason(Reason::NotImplemented) => NO_TCP.into(),
+        DisconnectReason::Reason(Reason::UpgradeRequired) => NO_LOGIN.into(),
+        DisconnectReason::Reason(reason) => match mtu_hint(reason) {
             Some(hint) => format!("{reason} ({hint})"),
             None => reason.to_string(),
         },
-        Why::Status(status @ (301 | 308)) => format!("the server returned {status}; {REDIRECTED}"),
-        Why::Status(426) => format!("the server returned 426; {NO_UPGRADE}"),
-        Why::Status(502) => {
+        DisconnectReason::Status(status @ (301 | 308)) => {
+            format!("the server returned {status}; {REDIRECTED}")
+        }
+        DisconnectReason::Status(426) => format!("the server returned 426; {NO_UPGRADE}"),
+        DisconnectReason::Status(502) => {
             format!("the server returned 502; if its nodes are running, {WRONG_PORT}")
         }
         // An upstream port never answers an agent with one of the statuses below, so the address
         // must be wrong.
-        Why::Status(status @ (200..=399 | 400 | 404 | 405 | 501)) => {
+        DisconnectReason::Status(status @ (200..=399 | 400 | 404 | 405 | 501)) => {
             format!("the server returned {status}; {WRONG_PORT}")
         }
-        Why::Status(status @ (401 | 403)) => {
+        DisconnectReason::Status(status @ (401 | 403)) => {
             format!("the server returned {status}{}", diagnose_token(status, endpoint))
         }
-        Why::Status(423) => {
+        DisconnectReason::Status(423) => {
             "the server returned 423: the tenant is suspended; contact the server's operator".into()
         }
-        Why::Status(429) => {
+        DisconnectReason::Status(429) => {
             "the server returned 429: this address, token, endpoint or tenant has reached its \
              tunnel quota; close other tunnels, or raise the server's upstream.quota settings or \
              the tenant's limits"
                 .into()
         }
-        Why::Status(status) => format!("the server returned {status}"),
+        DisconnectReason::Status(status) => format!("the server returned {status}"),
     }
 }
 
@@ -156,8 +160,11 @@ mod tests {
     #[test]
     fn mtu_hint_appears_only_for_timeouts() {
         let has_hint = |why| describe_outage(why, "web").contains("MTU");
-        assert!(has_hint(Why::Reason(Reason::HeartbeatTimeout)));
-        assert!(has_hint(Why::Fault(Fault::TimedOut)));
-        assert!(!has_hint(Why::Fault(Fault::Refused)) && !has_hint(Why::Reason(Reason::Draining)));
+        assert!(has_hint(DisconnectReason::Reason(Reason::HeartbeatTimeout)));
+        assert!(has_hint(DisconnectReason::Fault(Fault::TimedOut)));
+        assert!(
+            !has_hint(DisconnectReason::Fault(Fault::Refused))
+                && !has_hint(DisconnectReason::Reason(Reason::Draining))
+        );
     }
 }

@@ -3,13 +3,13 @@
 use super::agent_reload::{self, Reload};
 use super::exposed::Exposed;
 use super::folders::Folders;
-use super::merged_notes::merged_notes;
+use super::merged_sinks::merged_sinks;
 use super::watch::Watcher;
 use super::{Failure, agent_admin, dispatch, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Post;
 use crate::driver::process::{self, Threads};
-use crate::driver::{Driver, Notes, Wiring, udp};
+use crate::driver::{Driver, LogSink, Wiring, udp};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::transport::wire::Wires;
@@ -27,7 +27,7 @@ pub struct Plan {
     agent: Agent,
     clock: Clock,
     post: Post<Message>,
-    notes: Notes,
+    log_sink: LogSink,
     seed: Seed,
     admin: Option<agent_admin::Bound>,
     /// The transport factory, of which each worker gets a clone.
@@ -48,8 +48,9 @@ pub enum Ended {
 }
 
 impl Plan {
-    /// Prepares an agent that reports its events to `notes`, and binds its admin port if it has one.
-    pub fn new(mut agent: Agent, notes: Notes) -> Result<Self, Failure> {
+    /// Prepares an agent that reports its events to `log_sink`, and binds its admin port if it has
+    /// one.
+    pub fn new(mut agent: Agent, log_sink: LogSink) -> Result<Self, Failure> {
         let folders = Folders::start(&mut agent)?;
         let (clock, seed) = (Clock::start(), process::seed()?);
         let post = Post::new(agent.workers);
@@ -59,7 +60,7 @@ impl Plan {
             agent,
             clock,
             post,
-            notes,
+            log_sink,
             seed,
             admin,
             wires,
@@ -236,7 +237,7 @@ impl Plan {
             workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         }
         let post = dispatch::for_agent(post, self.clock, workers);
-        let worker = |(me, notes): (u16, _)| {
+        let worker = |(me, log_sink): (u16, _)| {
             let mut options = shared.clone();
             options.worker = self.admin.is_some().then_some(WorkerId(me));
             options.capture = self.agent.inspector.capture(WorkerId(me), workers);
@@ -249,8 +250,8 @@ impl Plan {
                 .map_err(|why| Refusal(why.to_string()))?;
             let me = Address::Worker(WorkerId(me));
             let wires = self.wires.clone();
-            Ok((machine, Wiring { wires, notes, ..Wiring::plain(self.clock, &post, me) }))
+            Ok((machine, Wiring { wires, notes: log_sink, ..Wiring::plain(self.clock, &post, me) }))
         };
-        (0..).zip(merged_notes(workers, &self.notes)).map(worker).collect()
+        (0..).zip(merged_sinks(workers, &self.log_sink)).map(worker).collect()
     }
 }

@@ -9,7 +9,7 @@ mod domain_lookup;
 pub mod exposed;
 mod folders;
 mod invites;
-mod merged_notes;
+mod merged_sinks;
 mod node_files;
 pub mod prefaces;
 pub mod server;

@@ -8,7 +8,7 @@ use crate::config::{Acme, FixedPort, Refusal, Server, Warning};
 use crate::driver::mail::{Post, mailbox_index};
 use crate::driver::process::{self, Threads};
 use crate::driver::udp::{self, UdpPort};
-use crate::driver::{Driver, Notes, Wiring};
+use crate::driver::{Driver, LogSink, Wiring};
 use crate::state::{RevocationsFile, StateDir, Writer};
 use crate::sys::clock::Clock;
 #[cfg(unix)]
@@ -27,8 +27,8 @@ use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::history::{self, Delivery};
 use pico_core::internal::records::Record;
 use pico_core::internal::server::{ToNode, ToVerifier};
+use pico_core::log_event::LogEvent;
 use pico_core::node::{ControlPlane, Message, NodeConfig, StoredState, Worker};
-use pico_core::note::Note;
 use pico_core::server::Membership;
 use std::io;
 use std::net::{SocketAddr, TcpListener, UdpSocket};
@@ -41,7 +41,7 @@ pub struct Plan {
     server: Server,
     clock: Clock,
     post: Post<Message>,
-    notes: Notes,
+    log_sink: LogSink,
     seed: Seed,
     proxy: TcpListener,
     redirect: Option<TcpListener>,
@@ -83,7 +83,7 @@ pub fn bind<T>(
 impl Plan {
     /// Binds all ports and prepares the node to run. If several ports fail, the error lists them
     /// all.
-    pub fn bind(mut server: Server, notes: Notes) -> Result<Self, Failure> {
+    pub fn bind(mut server: Server, log_sink: LogSink) -> Result<Self, Failure> {
         let mut wrong = Vec::new();
         let mut report = |why| wrong.push(why);
         let proxy = bind("proxy.bind-addr", server.proxy, listen::bind).map_err(&mut report);
@@ -154,7 +154,7 @@ impl Plan {
             server,
             clock,
             post,
-            notes,
+            log_sink,
             seed,
             proxy,
             redirect,
@@ -389,8 +389,8 @@ impl Plan {
             fixed_ports.iter().map(|port| (port.endpoint.clone(), port.proxy_protocol)).collect();
         let passthrough = Arc::clone(&self.passthrough);
         let wires = prefaces::install(wires, config, *proxy_protocol, fixed, passthrough);
-        let notes = Arc::clone(&self.notes);
-        Ok(Wiring { ports, wires, notes, ..Wiring::plain(self.clock, post, me) })
+        let log_sink = Arc::clone(&self.log_sink);
+        Ok(Wiring { ports, wires, notes: log_sink, ..Wiring::plain(self.clock, post, me) })
     }
 }
 
@@ -420,21 +420,24 @@ fn membership(server: &Server, bound: SocketAddr) -> Result<Membership, Failure>
 
 /// Wraps an event sink to detect fatal events: a duplicate node ID or a failed join. Returns the
 /// new sink and a cell that receives the error message.
-pub fn watch_for_exit(notes: Notes, join_timeout: Duration) -> (Notes, Arc<OnceLock<String>>) {
+pub fn watch_for_exit(
+    log_sink: LogSink,
+    join_timeout: Duration,
+) -> (LogSink, Arc<OnceLock<String>>) {
     let end = Arc::new(OnceLock::new());
     let seen = Arc::clone(&end);
-    let watching: Notes = Arc::new(move |note| {
-        if let Note::Namesake { .. } = note {
+    let watching: LogSink = Arc::new(move |event| {
+        if let LogEvent::Namesake { .. } = event {
             let why = "exiting because a newer node in the cluster has the same cluster.node-id; \
                        give each node a unique ID";
             seen.get_or_init(|| why.into());
-        } else if let Note::Deserted = note {
+        } else if let LogEvent::Deserted = event {
             let why = "cluster.abort-if-join-fails: no node in cluster.join was found within";
             seen.get_or_init(|| {
                 format!("{why} {join_timeout:?}; check the addresses, firewall and cluster keys")
             });
         }
-        notes(note);
+        log_sink(event);
     });
     (watching, end)
 }

@@ -10,9 +10,9 @@ use crate::inspector;
 use pico_core::agent::Settings;
 use pico_core::event::Event;
 use pico_core::host::Wire;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_io::config::{Agent, Refusal, Server, Warning};
-use pico_io::driver::{Notes, process};
+use pico_io::driver::{LogSink, process};
 use pico_io::log::{self, AccessFile, Level, Part};
 use pico_io::parse::address::format_host_port;
 use pico_io::run::Failure;
@@ -72,15 +72,15 @@ pub(super) fn run<P: Platform>(
         log::using_proxy(&proxy.to_string(), from);
     }
     let shown = Arc::clone(&screen);
-    let notes: Notes = Arc::new(move |note| {
-        if let (Note::Request(request), Some(_)) = (&note, &access_log.file) {
+    let log_sink: LogSink = Arc::new(move |log_event| {
+        if let (LogEvent::Request(request), Some(_)) = (&log_event, &access_log.file) {
             AccessFile::add(&access_line(request, access_log.json));
         }
-        shown.show(&note);
-        log::event(&note);
+        shown.show(&log_event);
+        log::event(&log_event);
     });
     let shown = Arc::clone(&screen);
-    let mut plan = Plan::new(agent, notes)?.with_events(move |event| {
+    let mut plan = Plan::new(agent, log_sink)?.with_events(move |event| {
         if let Event::AccessChanged { endpoint, service, access, .. } = &event {
             shown.access(endpoint.as_str(), service, access);
         } else if let Event::LinkChanged { endpoint, service, url, link, .. } = &event {

@@ -26,9 +26,9 @@ pub(super) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     if let Some(descriptors) = process::raise_descriptors() {
         server.fit(descriptors);
     }
-    let (notes, end) = watch_for_exit(log::events(), server.join_timeout);
+    let (log_sink, end) = watch_for_exit(log::events(), server.join_timeout);
     let workers = server.workers;
-    let plan = Plan::bind(server, notes)?.with_events(|event| log::node_event(&event));
+    let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
     plan.log_ports()?;
     plan.run::<P>(true).map_err(|error| {
         if fault(&error) != Fault::Exhausted {

@@ -2,3 +2,4 @@
 
 #[cfg(feature = "cli")]
 pub use crate::cli::bench::Control as Word;
+pub use pico_io::driver::LogSink as Notes;

@@ -7,7 +7,7 @@ use crate::agent::services::Route;
 use crate::agent::uplinks::Uplinks;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Secret, Ticket};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
@@ -107,7 +107,7 @@ impl<'a> Callers<'a> {
         let Some(mut record) = record else { return };
         record.endpoint = self.listeners.get(listener).endpoint.as_str().into();
         record.reason = record.reason.or(reason);
-        self.io.note(Note::Request(record.note(self.io.now())));
+        self.io.log(LogEvent::Request(record.into_log_event(self.io.now())));
     }
 
     /// Aborts a call and sends a reset to the server.

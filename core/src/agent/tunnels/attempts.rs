@@ -10,12 +10,12 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
 use crate::interface::host::Fault;
-use crate::interface::note::{Note, Why};
+use crate::interface::log_event::{DisconnectReason, LogEvent};
 
 /// Why connecting to one server address failed, and the retry delay that the server requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Failure {
-    pub(super) why: Why,
+    pub(super) why: DisconnectReason,
     pub(super) retry_after: Duration,
     /// Whether the connection worked but reached a node to which the listener already has a tunnel.
     pub(super) wrong_node: bool,
@@ -25,12 +25,12 @@ pub(super) struct Failure {
 
 impl From<Fault> for Failure {
     fn from(fault: Fault) -> Self {
-        Why::Fault(fault).into()
+        DisconnectReason::Fault(fault).into()
     }
 }
 
-impl From<Why> for Failure {
-    fn from(why: Why) -> Self {
+impl From<DisconnectReason> for Failure {
+    fn from(why: DisconnectReason) -> Self {
         Self { why, retry_after: Duration::ZERO, wrong_node: false, gateway: None }
     }
 }
@@ -208,8 +208,9 @@ impl Tunnels {
 
     /// Suspends dialing and returns `true` if a connection failed because a proxy rejected the
     /// agent's username and password.
-    pub(crate) fn check_proxy_auth(&mut self, io: &mut Io, why: Why) -> bool {
-        let rejected = matches!(why, Why::Fault(Fault::Proxy(why)) if why.is_auth_failure());
+    pub(crate) fn check_proxy_auth(&mut self, io: &mut Io, why: DisconnectReason) -> bool {
+        let rejected =
+            matches!(why, DisconnectReason::Fault(Fault::Proxy(why)) if why.is_auth_failure());
         if rejected {
             let until = self.dials.refused(io.now(), io.limits.backoff_max);
             io.timers.want(Timer::Dials, Some(until));
@@ -260,7 +261,7 @@ impl Tunnels {
         };
         let node = core::mem::take(&mut registration.node);
         let retry = retry.max(self.dials.refused_for(io.now()));
-        let why = failure.gateway.map_or(failure.why, Why::Fault);
+        let why = failure.gateway.map_or(failure.why, DisconnectReason::Fault);
         match served {
             // Reaching a node to which the listener already has a tunnel is not an error, so report
             // nothing.
@@ -268,7 +269,7 @@ impl Tunnels {
             Served::ByOther => {
                 let (endpoint, service) = self.group(at).names();
                 let server = self.server_of(at);
-                io.note(Note::TunnelDown { endpoint, service, node, server, why, retry });
+                io.log(LogEvent::TunnelDown { endpoint, service, node, server, why, retry });
             }
             Served::ByDraining => {}
             Served::No => self.report_offline(io, at, why, retry),
@@ -310,10 +311,16 @@ impl Tunnels {
         }
     }
 
-    pub(super) fn report_offline(&mut self, io: &mut Io, at: Slot, why: Why, retry: Duration) {
+    pub(super) fn report_offline(
+        &mut self,
+        io: &mut Io,
+        at: Slot,
+        why: DisconnectReason,
+        retry: Duration,
+    ) {
         self.group_mut(at).outage.record(io.now(), why);
         let (endpoint, service) = self.group(at).names();
-        io.note(Note::Offline { endpoint, service, server: self.server_of(at), why, retry });
+        io.log(LogEvent::Offline { endpoint, service, server: self.server_of(at), why, retry });
     }
 
     /// Describes the server for use in events: the address that was dialed, or the name if there is

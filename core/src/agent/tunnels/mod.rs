@@ -28,7 +28,7 @@ use crate::basics::time::Instant;
 use crate::cluster::history::Introduction;
 use crate::interface::event::Event;
 use crate::interface::host::Wire;
-use crate::interface::note::{Note, Why};
+use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
 use crate::protocols::protection::{LOGIN_UNSUPPORTED, REPORTS};
 use crate::protocols::tunnel::Refusal;
@@ -350,7 +350,8 @@ impl Tunnels {
         let taken = self.group(at).has_tunnel_to(&self.uplinks, at, instance);
         if taken && !self.get(at).extra {
             self.uplinks.remove(io, conn);
-            let failure = Failure { wrong_node: true, ..Why::Reason(Reason::Closed).into() };
+            let failure =
+                Failure { wrong_node: true, ..DisconnectReason::Reason(Reason::Closed).into() };
             return self.on_dial_failed(io, at, conn, failure);
         }
         if instance.is_some() && !taken {
@@ -374,7 +375,7 @@ impl Tunnels {
             return self.reject(io, at, conn, 501, LOGIN_UNSUPPORTED.into());
         }
         *left = left.map(|left| left - 1);
-        self.on_dial_failed(io, at, conn, Why::Reason(Reason::UpgradeRequired).into());
+        self.on_dial_failed(io, at, conn, DisconnectReason::Reason(Reason::UpgradeRequired).into());
     }
 
     /// Handles an HTTP error response to a handshake in which the agent presented the token of
@@ -399,7 +400,7 @@ impl Tunnels {
                     io,
                     at,
                     conn,
-                    Why::Reason(Reason::NotImplemented).into(),
+                    DisconnectReason::Reason(Reason::NotImplemented).into(),
                 );
             }
             code = tcp::UNSUPPORTED.into();
@@ -413,7 +414,7 @@ impl Tunnels {
             let failure = Failure {
                 retry_after: refusal.retry_after,
                 gateway: refusal.gateway_fault().filter(|_| self.report_gateways),
-                ..Why::Status(status).into()
+                ..DisconnectReason::Status(status).into()
             };
             return self.on_dial_failed(io, at, conn, failure);
         }
@@ -429,7 +430,7 @@ impl Tunnels {
         if self.group(at).others(at).all(Registration::is_inactive) {
             self.deactivate_listener(at.listener, State::Rejected);
             let (endpoint, service) = self.group(at).names();
-            io.note(Note::Rejected { endpoint, service, status, code });
+            io.log(LogEvent::Rejected { endpoint, service, status, code });
         }
     }
 
@@ -456,10 +457,10 @@ impl Tunnels {
         self.ever_online = true;
         self.group_mut(at).was_online = true;
         self.group_mut(at).outage.end();
-        io.note(if other_online {
-            Note::TunnelUp { endpoint, service, node, rtt }
+        io.log(if other_online {
+            LogEvent::TunnelUp { endpoint, service, node, rtt }
         } else {
-            Note::Online { endpoint, service, node, rtt }
+            LogEvent::Online { endpoint, service, node, rtt }
         });
         self.group_mut(at).report_urls(io);
         for at in self.group(at).select(|_| true) {
@@ -514,7 +515,7 @@ impl Tunnels {
     }
 
     /// Handles the close of an established connection to the server.
-    fn on_closed(&mut self, io: &mut Io, at: Slot, conn: ConnId, why: Why) {
+    fn on_closed(&mut self, io: &mut Io, at: Slot, conn: ConnId, why: DisconnectReason) {
         self.dials.require_trial();
         self.group_mut(at).access.close(conn);
         let registration = self.get_mut(at);

@@ -3,7 +3,7 @@
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Outage};
-use crate::interface::note::Why;
+use crate::interface::log_event::DisconnectReason;
 
 /// The start and the errors of a listener's outage, or nothing while the listener is online.
 #[derive(Default, Debug)]
@@ -11,7 +11,7 @@ pub(super) struct CurrentOutage(Option<Box<(Instant, Outage)>>);
 
 impl CurrentOutage {
     /// Records the loss of the listener's last tunnel, or a failed attempt to replace it.
-    pub(super) fn record(&mut self, now: Instant, why: Why) {
+    pub(super) fn record(&mut self, now: Instant, why: DisconnectReason) {
         let (_, outage) = &mut **self.0.get_or_insert_with(|| Box::new((now, Outage::default())));
         outage.add(Cause::of_attempt(why), 1);
     }

@@ -18,7 +18,7 @@ use crate::agent::uplinks::Uplinks;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::routing::EndpointId;
 
 /// The registrations of one listener.
@@ -185,7 +185,7 @@ impl Group {
     pub(super) fn report_urls(&mut self, io: &mut Io) {
         if self.is_online() && core::mem::take(&mut self.urls_changed) {
             let (endpoint, service) = self.names();
-            io.note(Note::PublicUrls { endpoint, service, urls: self.urls.clone() });
+            io.log(LogEvent::PublicUrls { endpoint, service, urls: self.urls.clone() });
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::event::Event;
 use crate::interface::host::Fault;
-use crate::interface::note::{Note, Why};
+use crate::interface::log_event::{DisconnectReason, LogEvent};
 use http::StatusCode;
 
 impl Tunnels {
@@ -45,7 +45,7 @@ impl Tunnels {
         }
         self.uplinks.set_due(conn, None);
         let (endpoint, service) = self.group(at).names();
-        io.note(Note::Moving { endpoint, service, node: self.uplinks.node(conn) });
+        io.log(LogEvent::Moving { endpoint, service, node: self.uplinks.node(conn) });
         self.start_replacement(io, at, conn);
         let old = &self.get(at).old;
         if let Some(&oldest) = old.first().filter(|_| old.len() > self.draining_max(at)) {
@@ -69,8 +69,8 @@ impl Tunnels {
 
     /// Counts a failed attempt. Returns `true` if the registration has returned to its old tunnel,
     /// because a quota leaves no room for a second one.
-    pub(super) fn abandon_move(&mut self, io: &mut Io, at: Slot, why: Why) -> bool {
-        let is_refused = why == Why::Status(StatusCode::TOO_MANY_REQUESTS.as_u16());
+    pub(super) fn abandon_move(&mut self, io: &mut Io, at: Slot, why: DisconnectReason) -> bool {
+        let is_refused = why == DisconnectReason::Status(StatusCode::TOO_MANY_REQUESTS.as_u16());
         let Registration { refused_moves, old, .. } = self.get_mut(at);
         *refused_moves = if is_refused { refused_moves.saturating_add(1) } else { 0 };
         let conn = old.last().copied().filter(|_| *refused_moves >= REFUSED_MOVES_MAX);
@@ -99,8 +99,9 @@ impl Tunnels {
         io.names.invalidate(self.server);
         let retry = self.start_replacement(io, at, conn);
         if self.group(at).is_online() {
-            let ((endpoint, service), why) = (self.group(at).names(), Why::Fault(Fault::TimedOut));
-            io.note(Note::TunnelDown { endpoint, service, node, server, why, retry });
+            let ((endpoint, service), why) =
+                (self.group(at).names(), DisconnectReason::Fault(Fault::TimedOut));
+            io.log(LogEvent::TunnelDown { endpoint, service, node, server, why, retry });
         } else {
             io.events.push(Event::TunnelStalled { endpoint: self.endpoint(at), node });
         }

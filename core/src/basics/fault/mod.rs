@@ -1,5 +1,5 @@
 //! Why a connection or a DNS lookup failed. Drivers report these errors to hosts, and hosts include
-//! them in notes and events.
+//! them in events.
 
 mod proxy;
 

@@ -1,7 +1,7 @@
 //! Encoding and decoding of the fields of gossip messages.
 
 use super::directory::Op;
-use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, NodeId, State};
+use super::member::{METADATA_BYTES_MAX, METADATA_MAX, Member, NodeId, State};
 use super::wire::{COUNTER_MAX, Malformed};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -106,7 +106,7 @@ pub(super) fn member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
     while !from.is_empty() {
         let key = from.byte()?;
         let value = core::str::from_utf8(from.text()?).map_err(|_| Malformed)?;
-        if member.notes.len() == NOTES_MAX || value.len() > NOTE_BYTES_MAX {
+        if member.notes.len() == METADATA_MAX || value.len() > METADATA_BYTES_MAX {
             return Err(Malformed);
         }
         member.notes.push((key, Arc::from(String::from(value))));

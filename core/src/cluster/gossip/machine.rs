@@ -3,7 +3,7 @@
 use super::directory::{Op, Own, Replica, RingLimits};
 use super::dispatch::GENERATION_MAX;
 use super::join::{JOIN_RETRY, Join};
-use super::member::{Member, NOTE_BYTES_MAX, NOTES_MAX, State};
+use super::member::{METADATA_BYTES_MAX, METADATA_MAX, Member, State};
 use super::members::Members;
 use super::probe::Probes;
 use super::replicas::Replicas;
@@ -19,7 +19,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
-use crate::interface::note::Missing;
+use crate::interface::log_event::JoinError;
 use crate::routing::EndpointId;
 
 /// An input to the gossip state machine.
@@ -157,7 +157,7 @@ pub enum Missed {
     Stranger(String),
 }
 
-impl From<Missed> for Missing {
+impl From<Missed> for JoinError {
     fn from(missed: Missed) -> Self {
         match missed {
             Missed::Oneself => Self::Oneself,
@@ -287,8 +287,8 @@ impl Machine {
         assert!(settings.boot != InstanceId(0), "the instance ID must not be 0");
         let fits = (1..=CLUSTER_MAX).contains(&settings.cluster.len());
         assert!(fits, "the cluster name must be 1 to 64 bytes long");
-        let short = |(_, note): &(u8, Arc<str>)| note.len() <= NOTE_BYTES_MAX;
-        let few = settings.notes.len() <= NOTES_MAX && settings.notes.iter().all(short);
+        let short = |(_, entry): &(u8, Arc<str>)| entry.len() <= METADATA_BYTES_MAX;
+        let few = settings.notes.len() <= METADATA_MAX && settings.notes.iter().all(short);
         assert!(few, "node metadata is limited to 8 entries of 64 bytes each");
         let addr = settings.addr;
         let real = addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast();

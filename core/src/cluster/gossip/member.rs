@@ -120,8 +120,8 @@ impl Member {
 /// The maximum length of a node ID, in bytes.
 pub(super) const ID_MAX: usize = 64;
 /// The maximum number of metadata entries per member.
-pub(super) const NOTES_MAX: usize = 8;
+pub(super) const METADATA_MAX: usize = 8;
 /// The maximum length of a metadata value, in bytes.
-pub(super) const NOTE_BYTES_MAX: usize = 64;
+pub(super) const METADATA_BYTES_MAX: usize = 64;
 /// The metadata key for the node's software version.
-pub const NOTE_PROGRAM: u8 = 1;
+pub const METADATA_PROGRAM: u8 = 1;

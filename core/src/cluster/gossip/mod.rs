@@ -137,5 +137,8 @@ pub use self::{
     held::Held,
     keys::KEYS_MAX,
     machine::HEALTH_MAX,
-    member::{NOTE_PROGRAM, Rank},
+    member::{METADATA_PROGRAM, Rank},
 };
+
+#[doc(hidden)]
+pub use crate::compat::aliases::NOTE_PROGRAM;

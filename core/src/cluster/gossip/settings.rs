@@ -1,7 +1,7 @@
 //! Gossip configuration.
 
 use super::keys::Ring;
-use super::member::{NOTE_PROGRAM, NodeId};
+use super::member::{METADATA_PROGRAM, NodeId};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
@@ -75,7 +75,7 @@ impl Settings {
             generation,
             id,
             addr,
-            notes: alloc::vec![(NOTE_PROGRAM, env!("CARGO_PKG_VERSION").into())],
+            notes: alloc::vec![(METADATA_PROGRAM, env!("CARGO_PKG_VERSION").into())],
             pace: Pace::default(),
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
-use crate::interface::note::{TlsError, Why};
+use crate::interface::log_event::{DisconnectReason, TlsError};
 use serde::{Serialize, Serializer};
 
 macro_rules! causes {
@@ -129,30 +129,37 @@ impl Cause {
     }
 
     /// Classifies an agent's lost tunnel or failed connection attempt.
-    pub(crate) const fn of_attempt(why: Why) -> Self {
+    pub(crate) const fn of_attempt(why: DisconnectReason) -> Self {
         match why {
-            Why::Fault(Fault::Refused) => Self::ConnectionRefused,
-            Why::Fault(Fault::TimedOut | Fault::Unreachable)
-            | Why::Reason(Reason::HeartbeatTimeout | Reason::WriteTimeout) => Self::NetworkLost,
-            Why::Fault(Fault::Reset)
-            | Why::Reason(Reason::ConnectionLost | Reason::UpstreamLost | Reason::Closed) => {
-                Self::ConnectionReset
+            DisconnectReason::Fault(Fault::Refused) => Self::ConnectionRefused,
+            DisconnectReason::Fault(Fault::TimedOut | Fault::Unreachable)
+            | DisconnectReason::Reason(Reason::HeartbeatTimeout | Reason::WriteTimeout) => {
+                Self::NetworkLost
             }
-            Why::Fault(Fault::NoSuchHost) => Self::DnsFailed,
-            Why::Fault(Fault::Proxy(_)) => Self::ProxyFailed,
+            DisconnectReason::Fault(Fault::Reset)
+            | DisconnectReason::Reason(
+                Reason::ConnectionLost | Reason::UpstreamLost | Reason::Closed,
+            ) => Self::ConnectionReset,
+            DisconnectReason::Fault(Fault::NoSuchHost) => Self::DnsFailed,
+            DisconnectReason::Fault(Fault::Proxy(_)) => Self::ProxyFailed,
             // The roles are the reverse of those in a node's handshake.
-            Why::Fault(Fault::Tls(error)) => match Self::of_handshake(error) {
+            DisconnectReason::Fault(Fault::Tls(error)) => match Self::of_handshake(error) {
                 Some(Self::CertificateRejected) => Self::ClientCertificateRejected,
                 Some(Self::ClientCertificateRejected) => Self::CertificateRejected,
                 Some(_) | None => Self::TlsFailed,
             },
-            Why::Status(401) | Why::Reason(Reason::Unauthenticated) => Self::TokenRejected,
-            Why::Status(403) | Why::Reason(Reason::Forbidden) => Self::Forbidden,
-            Why::Status(423) => Self::TenantSuspended,
-            Why::Status(429) => Self::QuotaExceeded,
-            Why::Status(_) => Self::HttpError,
-            Why::Reason(Reason::Draining) => Self::NodeDrained,
-            Why::Fault(Fault::Exhausted | Fault::Other) | Why::Reason(_) => Self::Unknown,
+            DisconnectReason::Status(401) | DisconnectReason::Reason(Reason::Unauthenticated) => {
+                Self::TokenRejected
+            }
+            DisconnectReason::Status(403) | DisconnectReason::Reason(Reason::Forbidden) => {
+                Self::Forbidden
+            }
+            DisconnectReason::Status(423) => Self::TenantSuspended,
+            DisconnectReason::Status(429) => Self::QuotaExceeded,
+            DisconnectReason::Status(_) => Self::HttpError,
+            DisconnectReason::Reason(Reason::Draining) => Self::NodeDrained,
+            DisconnectReason::Fault(Fault::Exhausted | Fault::Other)
+            | DisconnectReason::Reason(_) => Self::Unknown,
         }
     }
 }

@@ -4,7 +4,7 @@ use crate::access::private_link::redact_key;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::note;
+use crate::interface::log_event;
 use crate::protocols::head::{RequestHead, ResponseHead, text, unchecked_path};
 use crate::protocols::resume::ResumeReason;
 use crate::routing::Place;
@@ -128,9 +128,9 @@ impl Record {
     }
 
     /// Converts the record of a call that finished at `now` into an access log event.
-    pub(crate) fn note(self, now: Instant) -> note::Request {
+    pub(crate) fn into_log_event(self, now: Instant) -> log_event::Request {
         let reason = self.reason.filter(|reason| !self.is_closed_by(*reason));
-        note::Request {
+        log_event::Request {
             id: self.id,
             endpoint: self.endpoint,
             client: self.client,

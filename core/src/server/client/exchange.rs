@@ -16,7 +16,7 @@ use super::vary::Vary;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::proxy::call::{Call, Caller, Record, Response};
 use crate::routing::RouteKey;
 use crate::server::admit::Admitted;
@@ -189,7 +189,9 @@ impl Exchange {
         let sample = call.sample_end(now, client.admission.config.slow_request);
         client.actions.push_back(Action::Ended(outcome, sample));
         if client.config.log_requests {
-            client.actions.push_back(Action::note(Note::Request(call.record.note(now))));
+            client
+                .actions
+                .push_back(Action::log(LogEvent::Request(call.record.into_log_event(now))));
         }
     }
 }

@@ -15,7 +15,7 @@ use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::basics::wall::Wall;
 use crate::interface::host::{ConnectionInfo, Event, Port};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::put_response;
 use crate::protocols::http1::server::{self as http1, Request};
@@ -303,8 +303,9 @@ impl TcpConnection {
                 // The client sees only a reset, so the operator needs a hint without an access log.
                 if status == StatusCode::UNAUTHORIZED {
                     let (peer, reason) = (self.client.peer, Reason::Unauthenticated);
-                    let note = Note::Refused { port: Port::Proxy, peer, reason, suppressed: 0 };
-                    self.client.actions.push_back(Action::note(note));
+                    let log_event =
+                        LogEvent::Refused { port: Port::Proxy, peer, reason, suppressed: 0 };
+                    self.client.actions.push_back(Action::log(log_event));
                 }
                 return self.stream.abort(now, Reason::Canceled);
             }

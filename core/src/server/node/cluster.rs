@@ -15,7 +15,7 @@ use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, Machine as Gossip, State};
 use crate::cluster::records;
 use crate::interface::host::{Action, Fault, Input, Wire};
-use crate::interface::note::{Distrust, Gone, Missing, Note};
+use crate::interface::log_event::{Departure, HandshakeError, JoinError, LogEvent};
 use crate::protocols::http1::client;
 use crate::routing::{Peer, PeerHealth, Peers};
 use crate::server::admin::{RequestId, Response};
@@ -179,8 +179,8 @@ impl Cluster {
         self.actions.push_back(Action::Dial { conn, to, wire: Wire::Cluster });
     }
 
-    fn note(&mut self, note: Note) {
-        self.actions.push_back(Action::Note(note));
+    fn log(&mut self, event: LogEvent) {
+        self.actions.push_back(Action::Note(event));
     }
 
     /// Handles a datagram, the result of a DNS lookup, or a connection event.
@@ -228,7 +228,7 @@ impl Cluster {
         // Treat a reset as a peer that is not part of this cluster: a node with different keys or a
         // different cluster name resets the connection during the handshake.
         let is_foreign = fault == Fault::Reset;
-        let missing = if is_foreign { Missing::Other } else { Missing::Silent(fault) };
+        let missing = if is_foreign { JoinError::Other } else { JoinError::Silent(fault) };
         self.complete(now, conn, Err(Reason::NodeUnreachable), missing);
     }
 
@@ -239,7 +239,7 @@ impl Cluster {
         now: Instant,
         conn: ConnId,
         answer: Result<(u16, Bytes), Reason>,
-        missing: Missing,
+        missing: JoinError,
     ) {
         let Some(request) = self.requests.remove(conn) else { return };
         self.ids.release(conn);
@@ -275,8 +275,8 @@ impl Cluster {
     fn poll_seeds(&mut self, now: Instant) {
         let me = self.gossip.me();
         let alone = self.peers.is_empty() && me.state == State::Alive;
-        let notes = self.seeds.warn(now, alone, me.addr);
-        self.actions.extend(notes.into_iter().map(Action::Note));
+        let log_events = self.seeds.warn(now, alone, me.addr);
+        self.actions.extend(log_events.into_iter().map(Action::Note));
         while let Some((host, port)) = self.seeds.next(now, AskId(self.asks + 1)) {
             self.asks += 1;
             self.actions.push_back(Action::Resolve { ask: AskId(self.asks), host, port });
@@ -325,11 +325,11 @@ impl Cluster {
                 gossip::Action::Ready { complete } => events.push(self.ready(complete)),
                 gossip::Action::Missed { addr, why } => self.seeds.record_failure(addr, why.into()),
                 gossip::Action::Unopened(peer) => {
-                    let why = Distrust::Datagram;
-                    self.note(Note::Untrusted { peer, why, suppressed: 0 });
+                    let why = HandshakeError::Datagram;
+                    self.log(LogEvent::Untrusted { peer, why, suppressed: 0 });
                 }
                 gossip::Action::Namesake(peer) => {
-                    self.note(Note::Namesake { peer });
+                    self.log(LogEvent::Namesake { peer });
                     events.push(Event::DuplicateId);
                 }
                 gossip::Action::Left => events.push(Event::Left),
@@ -358,15 +358,15 @@ impl Cluster {
     pub(super) fn join_failures(&self, now: Instant) -> Vec<String> {
         let is_alone = self.peers.is_empty() && self.expects_peers.is_some_and(|at| at <= now);
         let all = self.seeds.failures(self.gossip.me().addr);
-        let failed = all.filter(|(_, why)| is_alone && *why != Missing::Oneself);
+        let failed = all.filter(|(_, why)| is_alone && *why != JoinError::Oneself);
         failed.map(|(seed, why)| format!("{seed}: {why}")).collect()
     }
 
     /// Handles the end of the initial sync, which has either completed or timed out.
     fn ready(&mut self, complete: bool) -> Event {
         if self.abort && self.peers.is_empty() && !self.seeds.is_empty() {
-            let why = self.seeds.failure_notes(self.gossip.me().addr).into_iter();
-            self.actions.extend(why.chain([Note::Deserted]).map(Action::Note));
+            let why = self.seeds.failure_log_events(self.gossip.me().addr).into_iter();
+            self.actions.extend(why.chain([LogEvent::Deserted]).map(Action::Note));
             return Event::JoinFailed;
         }
         // Do not log the join if the node has started shutting down: it will never become ready.
@@ -375,7 +375,7 @@ impl Cluster {
             let alone =
                 self.peers.is_empty() && !self.seeds.may_reach_other_node(self.gossip.me().addr);
             let complete = complete || alone;
-            self.note(Note::Joined { nodes: self.peers.len() + 1, complete });
+            self.log(LogEvent::Joined { nodes: self.peers.len() + 1, complete });
         }
         Event::Ready
     }
@@ -390,17 +390,17 @@ impl Cluster {
                 self.peers.remove(&member.boot);
                 let last = self.gossip.last_of(&member.id).map(|last| last.boot);
                 let why = if member.state == State::Dead {
-                    Gone::Dead
+                    Departure::Dead
                 } else if last.is_some_and(|last| last != member.boot) {
-                    Gone::Restarted
+                    Departure::Restarted
                 } else {
-                    Gone::Left
+                    Departure::Left
                 };
-                return self.note(Note::NodeGone { node: id(), why });
+                return self.log(LogEvent::NodeGone { node: id(), why });
             }
         };
         if !known {
-            self.note(Note::NodeFound { node: id(), addr: member.addr });
+            self.log(LogEvent::NodeFound { node: id(), addr: member.addr });
         }
         self.peers.insert(member.boot, Peer { id: id(), addr: member.addr, standing });
     }

@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
-use crate::cluster::gossip::{self, Member, NOTE_PROGRAM, State};
+use crate::cluster::gossip::{self, METADATA_PROGRAM, Member, State};
 use crate::cluster::records::{Input, Kind, Page, Push, TurnRequest};
 use crate::routing::Peers;
 use crate::server::admin::{Operation, Request, RequestId, Response};
@@ -182,7 +182,7 @@ impl Node {
 
 /// Returns the version of Pico that a node reports.
 fn version(member: &Member) -> Option<[u32; 3]> {
-    let (_, text) = member.notes.iter().find(|note| note.0 == NOTE_PROGRAM)?;
+    let (_, text) = member.notes.iter().find(|entry| entry.0 == METADATA_PROGRAM)?;
     let mut numbers = text.split(['.', '-']).map(|it| it.parse().unwrap_or(0));
     Some(core::array::from_fn(|_| numbers.next().unwrap_or(0)))
 }

@@ -68,7 +68,7 @@ use crate::cluster::management::usage::Ledger;
 use crate::cluster::{gossip, records};
 use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::routing::{Place, RouteChange, RouteKey, Routes};
 use balance::Balance;
 use clocks::{Clocks, SkewLog};
@@ -291,7 +291,7 @@ impl Node {
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => {
                 let total = self.lifecycle.count_calls(calls).map(narrow);
-                self.actions.extend(total.map(|calls| Action::Note(Note::Draining { calls })));
+                self.actions.extend(total.map(|calls| Action::Note(LogEvent::Draining { calls })));
             }
             ToNode::AgentReturned(endpoint) => {
                 if let Some(evacuation) = &mut self.evacuation {

@@ -10,7 +10,7 @@ use crate::basics::time::Instant;
 use crate::cluster::gossip::CONSULT_MAX;
 use crate::cluster::records::TurnRequest;
 use crate::interface::host::{Fault, Interest};
-use crate::interface::note::Missing;
+use crate::interface::log_event::JoinError;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::client;
 use crate::server::admin::RequestId;
@@ -152,8 +152,8 @@ impl PeerRequest {
 
     /// Returns why the request failed to reach a node of this cluster: either some other server
     /// responded, or the request timed out.
-    pub(super) const fn missing(&self) -> Missing {
-        if self.status.is_some() { Missing::Other } else { Missing::Silent(Fault::TimedOut) }
+    pub(super) const fn missing(&self) -> JoinError {
+        if self.status.is_some() { JoinError::Other } else { JoinError::Silent(Fault::TimedOut) }
     }
 
     pub(super) fn outbox(&self) -> Option<&Outbox> {

@@ -97,7 +97,7 @@ impl Node {
             match action {
                 Action::Advertise(entry) => self.advertise(entry),
                 Action::Disconnect(endpoint) => self.broadcast(&ToWorker::Disconnect(endpoint)),
-                Action::Note(note) => self.actions.push_back(host::Action::Note(note)),
+                Action::Log(log_event) => self.actions.push_back(host::Action::Note(log_event)),
                 Action::Event(event) => self.events.push(event),
             }
         }

@@ -4,7 +4,7 @@ use super::{Clocks, Lifecycle, Node};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::wide;
-use crate::cluster::gossip::{NOTE_PROGRAM, State, View};
+use crate::cluster::gossip::{METADATA_PROGRAM, State, View};
 use crate::cluster::management::Registry;
 use crate::proxy::traffic::{Counts, Store};
 use crate::routing::{Peer, PeerHealth, Place, RouteKey, TenantFilter};
@@ -163,7 +163,7 @@ impl Node {
 
     fn peer_row(&self, view: View<'_>) -> NodeEntry {
         let View { member, since, rtt } = view;
-        let program = member.notes.iter().find(|(key, _)| *key == NOTE_PROGRAM);
+        let program = member.notes.iter().find(|(key, _)| *key == METADATA_PROGRAM);
         let directory = self.gossip().and_then(|gossip| gossip.directory(member.boot));
         NodeEntry {
             id: member.id.as_str().into(),

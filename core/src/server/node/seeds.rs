@@ -7,14 +7,14 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::host::Fault;
-use crate::interface::note::{Missing, Note};
+use crate::interface::log_event::{JoinError, LogEvent};
 
 /// The names in `cluster.join` and the addresses that they resolve to.
 #[derive(Default, Debug)]
 pub(super) struct Seeds {
     names: Vec<Name>,
     /// The most recent failure for each seed address.
-    failures: SortedMap<SocketAddr, Missing>,
+    failures: SortedMap<SocketAddr, JoinError>,
     /// While no other node has been found: the time of the next warning, and the current backoff.
     warning: Option<(Instant, Duration)>,
 }
@@ -88,7 +88,7 @@ impl Seeds {
     }
 
     /// Records that no member of this cluster responded at `addr`.
-    pub(super) fn record_failure(&mut self, addr: SocketAddr, why: Missing) {
+    pub(super) fn record_failure(&mut self, addr: SocketAddr, why: JoinError) {
         if self.names.iter().any(|name| name.found.contains(&addr)) {
             self.failures.insert(addr, why);
         }
@@ -97,7 +97,7 @@ impl Seeds {
     /// Returns warnings about unreachable seeds, at exponentially growing intervals, for as long as
     /// no other node has been found (`alone`). A seed that resolves to this node causes no warning,
     /// because all nodes may share one seed list.
-    pub(super) fn warn(&mut self, now: Instant, alone: bool, me: SocketAddr) -> Vec<Note> {
+    pub(super) fn warn(&mut self, now: Instant, alone: bool, me: SocketAddr) -> Vec<LogEvent> {
         if !alone || self.names.is_empty() {
             self.warning = None;
             return Vec::new();
@@ -108,23 +108,24 @@ impl Seeds {
         }
         let pause = pause.saturating_mul(2).min(WARN_MAX);
         self.warning = Some((now + pause, pause));
-        let mut notes = self.failure_notes(me);
-        notes.retain(|note| !matches!(note, Note::Alone { why: Missing::Oneself, .. }));
-        notes
+        let mut log_events = self.failure_log_events(me);
+        log_events
+            .retain(|event| !matches!(event, LogEvent::Alone { why: JoinError::Oneself, .. }));
+        log_events
     }
 
     /// Returns whether any seed resolves, or may resolve, to another node.
     pub(super) fn may_reach_other_node(&self, me: SocketAddr) -> bool {
-        self.names.iter().any(|name| self.missing(name, me) != Missing::Oneself)
+        self.names.iter().any(|name| self.missing(name, me) != JoinError::Oneself)
     }
 
     /// Returns one log event per seed that explains why no node was found there.
-    pub(super) fn failure_notes(&self, me: SocketAddr) -> Vec<Note> {
-        self.failures(me).map(|(seed, why)| Note::Alone { seed, why }).collect()
+    pub(super) fn failure_log_events(&self, me: SocketAddr) -> Vec<LogEvent> {
+        self.failures(me).map(|(seed, why)| LogEvent::Alone { seed, why }).collect()
     }
 
     /// Iterates over the entries of `cluster.join`, each with the reason why joining it failed.
-    pub(super) fn failures(&self, me: SocketAddr) -> impl Iterator<Item = (String, Missing)> {
+    pub(super) fn failures(&self, me: SocketAddr) -> impl Iterator<Item = (String, JoinError)> {
         self.names.iter().map(move |name| {
             let Name { host, port, .. } = name;
             let seed = match port {
@@ -136,25 +137,25 @@ impl Seeds {
         })
     }
 
-    fn missing(&self, name: &Name, me: SocketAddr) -> Missing {
+    fn missing(&self, name: &Name, me: SocketAddr) -> JoinError {
         if let (Some(fault), true) = (name.fault, name.found.is_empty()) {
-            return Missing::Name(fault);
+            return JoinError::Name(fault);
         }
         let is_own =
-            |addr: &SocketAddr| *addr == me || self.failures.get(addr) == Some(&Missing::Oneself);
+            |addr: &SocketAddr| *addr == me || self.failures.get(addr) == Some(&JoinError::Oneself);
         let (own, others): (Vec<_>, Vec<_>) = name.found.iter().copied().partition(is_own);
         // A name with one address of each IP version, such as localhost, is one host.
         let is_dual_stack = matches!((&own[..], &others[..]), ([own], [other])
             if own.is_ipv4() != other.is_ipv4() && own.port() == other.port());
         if !own.is_empty() && others.is_empty() || is_dual_stack {
-            return Missing::Oneself;
+            return JoinError::Oneself;
         }
         let answers: Vec<_> = others.iter().filter_map(|addr| self.failures.get(addr)).collect();
         // If one of the seed's addresses responded but is not a node of this cluster, report that.
         // It is more informative than an address that did not respond.
-        let foreign = answers.iter().find(|why| !matches!(why, Missing::Silent(_)));
+        let foreign = answers.iter().find(|why| !matches!(why, JoinError::Silent(_)));
         let report = foreign.or(answers.first()).copied();
-        report.cloned().unwrap_or(Missing::Silent(Fault::TimedOut))
+        report.cloned().unwrap_or(JoinError::Silent(Fault::TimedOut))
     }
 
     /// Returns the time of the next DNS lookup or warning.

@@ -6,7 +6,7 @@ use crate::basics::varint::narrow;
 use crate::cluster::gossip;
 use crate::cluster::history::Input as HistoryInput;
 use crate::interface::host::Action;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::routing::Place;
 use crate::server::message::{ToDriver, ToWorker};
 
@@ -76,7 +76,7 @@ impl Node {
         self.ledger.flush(&self.snapshot.registry, &mut self.records);
         self.actions.extend(self.records.final_batch().map(|last| ToDriver::Store(last).send()));
         self.broadcast(&ToWorker::Stop);
-        self.actions.push_back(Action::Note(Note::Drained { cut: narrow(cut) }));
+        self.actions.push_back(Action::Note(LogEvent::Drained { cut: narrow(cut) }));
         self.actions.push_back(Action::Done);
         self.lifecycle = Lifecycle::Over;
     }

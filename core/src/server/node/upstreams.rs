@@ -3,7 +3,7 @@
 use super::{Lifecycle, Node, balance};
 use crate::basics::id::WorkerId;
 use crate::interface::host::Action;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::routing::{Place, RouteChange};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::ToWorker;
@@ -69,7 +69,7 @@ impl Node {
         let Some(surplus) = self.balance.check_balance(self.clock.now(), peers) else { return };
         if surplus.begins {
             let (held, share) = (surplus.held, surplus.share);
-            self.actions.push_back(Action::Note(Note::Rebalancing { held, share }));
+            self.actions.push_back(Action::Note(LogEvent::Rebalancing { held, share }));
         }
         let workers = (0..self.workers).map(WorkerId).zip(surplus.workers);
         for (worker, count) in workers.filter(|(_, count)| *count > 0) {

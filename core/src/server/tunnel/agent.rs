@@ -21,7 +21,7 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::wall::Wall;
 use crate::cluster::history::{Cause, TunnelChange};
 use crate::interface::host::{Event, Fault, Port};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::http1::server as http1;
 use crate::protocols::protection::{AccessReport, Protection};
 use crate::protocols::rpc;
@@ -284,9 +284,10 @@ impl AgentConnection {
                 registration.serves = true;
                 registration.since = now;
                 registration.agent = Some(agent);
-                let (endpoint, note) = (registration.key.clone(), registration.note(self.peer));
+                let (endpoint, event) =
+                    (registration.key.clone(), registration.log_event(self.peer));
                 self.actions.push_back(Action::Serves(endpoint, registration.holder));
-                self.actions.push_back(Action::note(note));
+                self.actions.push_back(Action::log(event));
                 self.report_opened();
                 if self.admission.is_draining() {
                     self.ask_to_move(now);
@@ -335,7 +336,7 @@ impl AgentConnection {
             && registration.agent.take().is_some()
         {
             let endpoint = registration.key.id.to_string();
-            self.actions.push_back(Action::note(Note::Unregistered { endpoint, reason }));
+            self.actions.push_back(Action::log(LogEvent::Unregistered { endpoint, reason }));
         }
     }
 

@@ -11,7 +11,7 @@ use crate::basics::seed::Seed;
 use crate::basics::stream_map::StreamMap;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{Event, Port};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::http1::server::Request;
@@ -143,7 +143,12 @@ impl InboundLink {
             handshake.reply(now, answer::error_response(reason, ""));
         }
         let (port, peer) = (Port::Gossip, self.peer);
-        self.actions.push_back(Action::note(Note::Refused { port, peer, reason, suppressed: 0 }));
+        self.actions.push_back(Action::log(LogEvent::Refused {
+            port,
+            peer,
+            reason,
+            suppressed: 0,
+        }));
     }
 
     /// Handles a gossip sync request or status query from the peer.

@@ -10,7 +10,7 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{Event, Fault};
-use crate::interface::note::Why;
+use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel::stage::{Dial, Stage};
@@ -43,7 +43,7 @@ pub(in crate::server) struct OutboundLink {
     /// Whether either side is closing the link on purpose.
     intentional: bool,
     /// The error that broke the link, if any.
-    why: Option<Why>,
+    why: Option<DisconnectReason>,
     /// Whether `LinkDown` has been reported to the worker.
     down: bool,
     /// Whether this node applies the cluster's managed rules to the calls that it forwards.
@@ -196,10 +196,13 @@ impl OutboundLink {
                         let reason = known
                             .find(|reason| reason.told().code == code)
                             .unwrap_or(Reason::UpstreamLost);
-                        self.close_with_error(Why::Status(refusal.status), reason);
+                        self.close_with_error(DisconnectReason::Status(refusal.status), reason);
                     }
                     HandshakeEvent::Failed(reason) => {
-                        self.close_with_error(Why::Reason(reason), Reason::UpstreamLost);
+                        self.close_with_error(
+                            DisconnectReason::Reason(reason),
+                            Reason::UpstreamLost,
+                        );
                     }
                     HandshakeEvent::Finish => self.actions.push_back(Action::Finish),
                 }
@@ -210,7 +213,7 @@ impl OutboundLink {
                     Some(tunnel::Action::Rpc(action)) => self.handle_rpc(now, action),
                     Some(tunnel::Action::Finish) => self.actions.push_back(Action::Finish),
                     Some(tunnel::Action::Closed(reason)) => {
-                        self.close_with_error(Why::Reason(reason), reason);
+                        self.close_with_error(DisconnectReason::Reason(reason), reason);
                     }
                     None => {
                         return self.admit(now) || self.close_if_unused(now) || self.report_down();
@@ -260,7 +263,8 @@ impl OutboundLink {
     /// first, because addresses are reassigned and a restarted node has a new ID.
     fn on_handshake_accepted(&mut self, now: Instant, head: &ResponseHead) {
         if node::read_instance_id(&head.fields) != Some(self.instance) {
-            return self.close_with_error(Why::Reason(Reason::NotMine), Reason::NotMine);
+            return self
+                .close_with_error(DisconnectReason::Reason(Reason::NotMine), Reason::NotMine);
         }
         let Some(Dial::Upgrading(handshake)) = self.stage.take_handshake() else { return };
         let me = self.config.identity();
@@ -321,15 +325,15 @@ impl OutboundLink {
             return false;
         }
         self.down = true;
-        let why = self.why.or(reason.map(Why::Reason));
-        let why = why.unwrap_or(Why::Reason(Reason::ConnectionLost));
+        let why = self.why.or(reason.map(DisconnectReason::Reason));
+        let why = why.unwrap_or(DisconnectReason::Reason(Reason::ConnectionLost));
         self.actions
             .push_back(Action::LinkDown(self.instance, Some(why).filter(|_| !self.intentional)));
         true
     }
 
     /// Closes the link because of an error.
-    fn close_with_error(&mut self, why: Why, reason: Reason) {
+    fn close_with_error(&mut self, why: DisconnectReason, reason: Reason) {
         self.why.get_or_insert(why);
         self.fail(reason);
     }
@@ -351,7 +355,7 @@ impl Connection for OutboundLink {
     fn event(&mut self, now: Instant, event: Event) {
         let now = self.clock.advance(now);
         if let Event::Lost(fault) = event {
-            self.why = Some(Why::Fault(fault));
+            self.why = Some(DisconnectReason::Fault(fault));
             if matches!(self.stage, Stage::Opening(_)) {
                 return self.fail(Reason::UpstreamLost);
             }
@@ -368,9 +372,9 @@ impl Connection for OutboundLink {
         let now = self.clock.advance(now);
         if self.due.is_some_and(|due| due <= now) {
             let why = if let Stage::Opening(Dial::Connecting(_)) = self.stage {
-                Why::Fault(Fault::TimedOut)
+                DisconnectReason::Fault(Fault::TimedOut)
             } else {
-                Why::Reason(Reason::NodeTimeout)
+                DisconnectReason::Reason(Reason::NodeTimeout)
             };
             return self.close_with_error(why, Reason::UpstreamLost);
         }

@@ -6,7 +6,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::ResumeReason;
@@ -102,12 +102,12 @@ impl Registration {
     }
 
     /// Returns the event to log when the tunnel starts serving.
-    pub(super) fn note(&self, peer: SocketAddr) -> Note {
+    pub(super) fn log_event(&self, peer: SocketAddr) -> LogEvent {
         let (endpoint, subject) = (self.key.id.to_string(), self.subject());
         if subject.is_empty() {
-            Note::Registered { endpoint, peer }
+            LogEvent::Registered { endpoint, peer }
         } else {
-            Note::RegisteredBy { endpoint, peer, subject: subject.into() }
+            LogEvent::RegisteredBy { endpoint, peer, subject: subject.into() }
         }
     }
 }

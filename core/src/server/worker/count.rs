@@ -8,7 +8,7 @@ use crate::basics::varint::wide;
 use crate::cluster::management::owner;
 use crate::interface::event;
 use crate::interface::host::{Action, Event, Port};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::routing::Place;
 use crate::server::connection::{self, Role};
 use crate::server::counts::Counts;
@@ -144,8 +144,8 @@ impl Worker {
     }
 
     /// Updates the metrics for an event and logs it, unless log throttling suppresses it.
-    pub(super) fn note(&mut self, mut note: Note) {
-        if let Note::Request(request) = &mut note {
+    pub(super) fn log(&mut self, mut event: LogEvent) {
+        if let LogEvent::Request(request) = &mut event {
             let exceeds = request.reason == Some(Reason::QuotaExceeded);
             if exceeds && !self.refusals.should_log_request(self.clock.now()) {
                 return;
@@ -154,13 +154,16 @@ impl Worker {
                 Some(Place::Node(instance)) => self.links.node_name(instance),
                 Some(Place::Tunnel { .. }) | None => None,
             };
-        } else if let Note::Refused { reason, .. } | Note::AgentRefused { reason, .. } = &note {
+        } else if let LogEvent::Refused { reason, .. } | LogEvent::AgentRefused { reason, .. } =
+            &event
+        {
             self.tally.refused.add(*reason, 1);
-        } else if let Note::Unregistered { reason, .. } = &note {
+        } else if let LogEvent::Unregistered { reason, .. } = &event {
             self.tally.tunnels.closed.add(*reason, 1);
         }
         // The message for `Forbidden` would blame the token, which may be valid.
-        if let Note::AgentRefused { endpoint, subject, peer, reason: Reason::Forbidden, .. } = &note
+        if let LogEvent::AgentRefused { endpoint, subject, peer, reason: Reason::Forbidden, .. } =
+            &event
             && let suspended = &self.snapshot.registry.suspended
             && suspended.get(owner(endpoint)).or(suspended.get(subject)).is_some()
         {
@@ -172,8 +175,8 @@ impl Worker {
                     suppressed,
                 });
             }
-        } else if self.refusals.throttle(self.clock.now(), &mut note) {
-            self.actions.push_back(Action::Note(note));
+        } else if self.refusals.throttle(self.clock.now(), &mut event) {
+            self.actions.push_back(Action::Note(event));
         }
     }
 
@@ -221,7 +224,7 @@ impl Worker {
                     self.tally.end_relayed(answered, stalls);
                 }
                 connection::Action::Malformed(event) => self.log_malformed(*event),
-                connection::Action::Note(note) => self.note(*note),
+                connection::Action::Log(log_event) => self.log(*log_event),
                 // Ignore the remaining actions. In particular, the callees of the aborted calls
                 // need no reset, because their connections are closing too.
                 connection::Action::Begin(..)

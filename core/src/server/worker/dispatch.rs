@@ -63,7 +63,7 @@ impl Worker {
             Action::LinkLeaving(instance) => self.links.mark_leaving(instance),
             Action::LinkDown(instance, why) => self.link_down(instance, conn, why),
             Action::Malformed(event) => self.log_malformed(*event),
-            Action::Note(note) => self.note(*note),
+            Action::Log(log_event) => self.log(*log_event),
             Action::Finish => self.actions.push_back(host::Action::Finish(conn)),
             Action::Closed => self.remove(conn),
         }

@@ -14,7 +14,7 @@ use crate::cluster::history::{Agent, Cause, Input, Observation, Stranger, Tunnel
 use crate::cluster::management::TenantState;
 use crate::interface::event::Event;
 use crate::interface::host::{HandshakeFailure, Port};
-use crate::interface::note::TlsError;
+use crate::interface::log_event::TlsError;
 use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, Place};
 use crate::server::admit::Admitted;

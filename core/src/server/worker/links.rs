@@ -12,7 +12,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::host::{Action, Wire};
-use crate::interface::note::{Note, Why};
+use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
 use crate::server::message::{CallId, ToNode};
@@ -242,11 +242,16 @@ impl Worker {
         self.tally.links.opened += 1;
         let again = self.links.outages.remove(&instance);
         if let Some(node) = self.links.node_name(instance) {
-            self.actions.push_back(Action::Note(Note::LinkUp { node, again }));
+            self.actions.push_back(Action::Note(LogEvent::LinkUp { node, again }));
         }
     }
 
-    pub(super) fn link_down(&mut self, instance: InstanceId, conn: ConnId, why: Option<Why>) {
+    pub(super) fn link_down(
+        &mut self,
+        instance: InstanceId,
+        conn: ConnId,
+        why: Option<DisconnectReason>,
+    ) {
         self.links.down(instance, conn);
         let broken = why.is_some();
         self.tally.links.lost += u64::from(broken);
@@ -259,7 +264,7 @@ impl Worker {
         // Log an outage once, not for every retry or on every worker.
         let logged = broken && (!self.links.outages.insert(instance) || !is_new);
         if !logged {
-            self.actions.push_back(Action::Note(Note::LinkDown { node, why }));
+            self.actions.push_back(Action::Note(LogEvent::LinkDown { node, why }));
         }
     }
 

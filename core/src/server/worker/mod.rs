@@ -51,7 +51,7 @@ use crate::basics::wall::Wall;
 use crate::interface::event::{self, Events};
 use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice, Port};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::http1::server::Request;
 use crate::proxy::call::Remainder;
 use crate::proxy::traffic::Meter;
@@ -218,7 +218,7 @@ impl Worker {
             Ok(full) => full,
             Err(reason) => {
                 self.tally.ports.of(port).dropped += 1;
-                self.note(Note::Refused { port, peer, reason, suppressed: 0 });
+                self.log(LogEvent::Refused { port, peer, reason, suppressed: 0 });
                 return self.actions.push_back(Action::Close(conn));
             }
         };

@@ -7,7 +7,7 @@ use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Action, Port};
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::routing::RouteKey;
 use crate::server::admit::RESERVE;
 use crate::server::check::Decision;
@@ -94,8 +94,8 @@ impl Worker {
     /// Logs an exceeded limit, subject to log throttling.
     pub(super) fn log_exceeded(&mut self, limit: Limit, owner: impl FnOnce() -> String) {
         if let Some(suppressed) = self.refusals.throttle_limit(limit, self.clock.now()) {
-            let note = Note::Exceeded { quota: limit.key(), owner: owner(), suppressed };
-            self.actions.push_back(Action::Note(note));
+            let event = LogEvent::Exceeded { quota: limit.key(), owner: owner(), suppressed };
+            self.actions.push_back(Action::Note(event));
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 
 /// The log throttles for refusals: one per port and reason, per endpoint rule and reason, and per
 /// quota.
@@ -25,14 +25,16 @@ pub(super) struct Refusals {
 }
 
 impl Refusals {
-    /// Returns whether to log `note`. In a refusal that is logged, also sets the number of similar
+    /// Returns whether to log `event`. In a refusal that is logged, also sets the number of similar
     /// refusals that were suppressed before it.
-    pub(super) fn throttle(&mut self, now: Instant, note: &mut Note) -> bool {
-        let (skipped, suppressed) = if let Note::Refused { port, reason, suppressed, .. } = note {
+    pub(super) fn throttle(&mut self, now: Instant, event: &mut LogEvent) -> bool {
+        let (skipped, suppressed) = if let LogEvent::Refused { port, reason, suppressed, .. } =
+            event
+        {
             (self.throttle_port(*port, *reason, now), suppressed)
-        } else if let Note::AgentRefused { reason, suppressed, .. } = note {
+        } else if let LogEvent::AgentRefused { reason, suppressed, .. } = event {
             (self.throttle_port(Port::Upstream, *reason, now), suppressed)
-        } else if let Note::Denied { rule, reason, suppressed, .. } = note {
+        } else if let LogEvent::Denied { rule, reason, suppressed, .. } = event {
             (self.rules.entry((rule.clone(), *reason)).or_default().tell(now, QUIET), suppressed)
         } else {
             return true;

@@ -7,7 +7,7 @@ use crate::kernel::trace::Trace;
 use crate::kernel::{MachineId, ProcessId};
 use pico_core::host::{Host, Port};
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Wall};
 
 impl World {
@@ -75,8 +75,8 @@ impl World {
     }
 
     /// Returns the events that the state machines have reported for logging.
-    pub fn notes(&self) -> &[(Instant, MachineId, Note)] {
-        &self.out.notes
+    pub fn log_events(&self) -> &[(Instant, MachineId, LogEvent)] {
+        &self.out.log_events
     }
 
     /// Returns the events that hosts have reported through `Host::poll_event`.

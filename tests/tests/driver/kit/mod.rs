@@ -8,7 +8,7 @@ pub mod script;
 use bytes::BytesMut;
 use pico_core::host::{Action, Address, Fault, Host, Input, Port, Wire};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side, WorkerId};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Machine, Outbox};
 use pico_shell::wire::Wires;
 use pico_shell::{Clock, Driver, Platform, Post, Wiring, listen};
@@ -273,7 +273,7 @@ where
             ports: ports.iter().map(copy).collect(),
             datagrams: None,
             wires: Wires::plain(),
-            notes: Arc::new(|_: Note| {}),
+            notes: Arc::new(|_: LogEvent| {}),
         };
         threads.push(std::thread::spawn(move || {
             let run = async { Driver::<P, H>::new(make(clock), wiring).unwrap().await };

@@ -1,7 +1,7 @@
 //! Which requests Pico accepts from clients, and how it forwards them to the service.
 
 use super::way::{OK, TOLD, Told, Way, code, is_whole, lawful, request, status, tell};
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::server::Settings;
 use pico_core::{Limits, Reason};
 use std::collections::BTreeSet;
@@ -346,9 +346,11 @@ fn every_request_on_a_connection_gets_a_distinct_id() {
         assert_ne!(status(&way.heard(client)), 0, "{text}");
     }
     way.node().eof(client);
-    let ids: Vec<String> = std::mem::take(&mut way.node().notes)
+    let ids: Vec<String> = std::mem::take(&mut way.node().log_events)
         .into_iter()
-        .filter_map(|note| if let Note::Request(request) = note { Some(request.id) } else { None })
+        .filter_map(
+            |event| if let LogEvent::Request(request) = event { Some(request.id) } else { None },
+        )
         .collect();
     let distinct: BTreeSet<&String> = ids.iter().collect();
     assert_eq!((ids.len(), distinct.len()), (6, 6), "{ids:?}");

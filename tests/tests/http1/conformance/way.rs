@@ -4,7 +4,7 @@
 use super::{agent, server};
 use pico_core::host::{Fault, Host as _, Input, Port};
 use pico_core::id::ConnId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::server::Settings;
 use server::At;
 use std::fmt::Debug;
@@ -51,8 +51,8 @@ impl Way {
         let (told, waits) = ([false; 2], [Vec::new(), Vec::new()]);
         let mut way = Self { cluster, agent, up, down, told, waits };
         way.pump();
-        let online = |note: &Note| matches!(note, Note::Online { .. });
-        assert!(way.agent.take_notes().iter().any(online), "the agent is online");
+        let online = |event: &LogEvent| matches!(event, LogEvent::Online { .. });
+        assert!(way.agent.take_log_events().iter().any(online), "the agent is online");
         way
     }
 

@@ -24,10 +24,10 @@ use pico_core::internal::management::{CredentialCheck, is_credential};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
+use pico_core::log_event::LogEvent;
 use pico_core::node::{
     ControlPlane, DriverRequest, Message, NodeConfig, RecordBatch, StoredState, Worker,
 };
-use pico_core::note::Note;
 use pico_core::rpc::StreamEvent;
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Reason, Seed, Wall};
@@ -53,7 +53,7 @@ pub struct Rig {
     stuck: BTreeSet<At>,
     pub closed: BTreeSet<At>,
     pub finished: BTreeSet<At>,
-    pub notes: Vec<Note>,
+    pub log_events: Vec<LogEvent>,
     /// Simulates a non-empty accept queue: while this is set, listeners do not finish closing.
     pub crowded: bool,
     unlistening: Vec<(usize, Port)>,
@@ -128,7 +128,7 @@ impl Rig {
             stuck: BTreeSet::new(),
             closed: BTreeSet::new(),
             finished: BTreeSet::new(),
-            notes: Vec::new(),
+            log_events: Vec::new(),
             crowded: false,
             unlistening: Vec::new(),
             unlistened: Vec::new(),
@@ -452,7 +452,7 @@ impl Rig {
                 }
                 self.letters.push_back((to, letter));
             }
-            Action::Note(note) => self.notes.push(note),
+            Action::Note(event) => self.log_events.push(event),
             Action::Done => self.done[who] = true,
             Action::Dial { conn, to, .. } => self.dials.push(((who, conn), to)),
             Action::Resolve { ask, .. } => self.lookups.push(ask),

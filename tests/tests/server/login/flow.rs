@@ -4,8 +4,8 @@ use super::kit::{APP, BINDING, CUSTOM, NAVIGATE, SECRET, SESSION, WIKI, World};
 use super::kit::{ann, rules, settings_with, user};
 use pico_core::internal::login::{Failure, Identity, Keys};
 use pico_core::internal::server::ToNode;
+use pico_core::log_event::LogEvent;
 use pico_core::node::DriverRequest;
-use pico_core::note::Note;
 use pico_core::routing::PublicUrl;
 use std::sync::Arc;
 
@@ -28,12 +28,15 @@ fn login_crosses_nodes_and_returns_to_the_target_on_a_public_host_and_a_custom_d
             let found = ["user", "email", "groups"].map(|it| call.values(it).join("|"));
             assert_eq!(found, ["id-ann", "ann@example.com", "a%2Cb,Sales %C3%9C"]);
             world.cluster.respond(call.agent, call.stream, &[], true);
-            let log = format!("{:?}", world.cluster.nodes[call.conn.0].notes.last());
+            let log = format!("{:?}", world.cluster.nodes[call.conn.0].log_events.last());
             assert!(log.contains("ann@example.com") && log.contains("/a%20b"), "{log}");
         }
     }
-    let notes: Vec<&Note> = world.cluster.nodes.iter().flat_map(|node| &node.notes).collect();
-    assert!(!["ticket=", "code=", "state="].iter().any(|it| format!("{notes:?}").contains(it)));
+    let log_events: Vec<&LogEvent> =
+        world.cluster.nodes.iter().flat_map(|node| &node.log_events).collect();
+    assert!(
+        !["ticket=", "code=", "state="].iter().any(|it| format!("{log_events:?}").contains(it))
+    );
     world.cluster.rest();
 }
 

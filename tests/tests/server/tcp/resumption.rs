@@ -6,8 +6,8 @@ use pico_core::auth::{Revocation, Revoked, RevokedName};
 use pico_core::host::{Address, Port};
 use pico_core::id::StreamId;
 use pico_core::internal::server::ToNode;
+use pico_core::log_event::LogEvent;
 use pico_core::node::Message;
-use pico_core::note::Note;
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
@@ -107,8 +107,9 @@ fn a_draining_node_moves_connections_without_counting_a_failure() {
         assert!(c.nodes[0].bytes(client).ends_with(b"draining"), "{node}");
         assert_eq!(reset_reason(&c.heard(0, stream)), Some(Reason::Draining));
         assert_eq!(c.nodes[0].workers[0].counts().answered, 1);
-        let is_logged = |note: &Note| matches!(note, Note::Request(line) if line.bytes_out == 2);
-        assert!(c.nodes[0].notes.iter().any(is_logged));
+        let is_logged =
+            |event: &LogEvent| matches!(event, LogEvent::Request(line) if line.bytes_out == 2);
+        assert!(c.nodes[0].log_events.iter().any(is_logged));
     }
 }
 

@@ -176,9 +176,9 @@ impl Node {
                 Acceptor::open(Token::Accept(index), *port, bound.try_clone().unwrap(), &ready)
                     .unwrap()
             });
-            let (acceptors, notes) = (acceptors.collect(), Arc::new(drop));
+            let (acceptors, log_sink) = (acceptors.collect(), Arc::new(drop));
             let sockets =
-                Sockets::new(ready, post.clone(), me, acceptors, None, wires.clone(), notes);
+                Sockets::new(ready, post.clone(), me, acceptors, None, wires.clone(), log_sink);
             Worker { sockets, host: RecordingHost::default() }
         };
         let mut workers: Vec<_> = (0..workers).map(worker).collect();

@@ -1,6 +1,6 @@
 use super::*;
 use pico_core::host::Host as _;
-use pico_core::note::TlsError;
+use pico_core::log_event::TlsError;
 use pico_core::{Instant, Machine as _};
 use std::iter;
 

@@ -10,7 +10,7 @@ use pico_core::Outbox;
 use pico_core::host::{ConnectionInfo, Fault, HandshakeFailure, Input, Notice, Port};
 use pico_core::id::ConnId;
 use pico_core::internal::client_hello::Parsed;
-use pico_core::note::{Distrust, ProxyError};
+use pico_core::log_event::{HandshakeError, ProxyError};
 use std::collections::VecDeque;
 use std::mem;
 use std::net::SocketAddr;
@@ -383,8 +383,7 @@ impl Channel {
     }
 
     /// Returns the handshake or authentication error that broke the connection, if there was one.
-    #[doc(alias = "handshake_error")]
-    pub fn distrust(&mut self) -> Option<Distrust> {
+    pub fn handshake_error(&mut self) -> Option<HandshakeError> {
         match self.origin {
             Origin::Dialled(_) if !self.known => None,
             Origin::Dialled(_) | Origin::Accepted(..) => self.wire.session()?.cut(),
@@ -398,7 +397,7 @@ impl Channel {
         else {
             return None;
         };
-        let Some(Distrust::Tls(error)) = tls.cut() else { return None };
+        let Some(HandshakeError::Tls(error)) = tls.cut() else { return None };
         let name =
             if let Parsed::Name(name) = &tls.server_name { Some(name.clone()) } else { None };
         Some(Notice::HandshakeFailed(Box::new(HandshakeFailure::new(port, peer, name, error))))
@@ -560,16 +559,16 @@ impl Channel {
 }
 
 /// Converts a handshake or authentication error to the I/O error reported to the state machine.
-const fn fault(why: Distrust) -> Fault {
+const fn fault(why: HandshakeError) -> Fault {
     match why {
-        Distrust::Tls(why) => Fault::Tls(why),
-        Distrust::Proxy(why) => Fault::Proxy(why),
-        Distrust::Datagram
-        | Distrust::Clear
-        | Distrust::Key
-        | Distrust::Late
-        | Distrust::Cut
-        | Distrust::Forged => Fault::Reset,
+        HandshakeError::Tls(why) => Fault::Tls(why),
+        HandshakeError::Proxy(why) => Fault::Proxy(why),
+        HandshakeError::Datagram
+        | HandshakeError::Clear
+        | HandshakeError::Key
+        | HandshakeError::Late
+        | HandshakeError::Cut
+        | HandshakeError::Forged => Fault::Reset,
     }
 }
 

@@ -9,7 +9,7 @@ use data_encoding::BASE64;
 use httparse::{Header, ParserConfig, Response, Status};
 use pico_core::Outbox;
 use pico_core::head::elements;
-use pico_core::note::{AuthSchemes, Distrust, ProxyError};
+use pico_core::log_event::{AuthSchemes, HandshakeError, ProxyError};
 use std::fmt;
 use std::sync::Arc;
 
@@ -153,7 +153,7 @@ impl Session for Connect {
         self.inbox.push(bytes);
     }
 
-    fn poll(&mut self) -> Result<Option<Event>, Distrust> {
+    fn poll(&mut self) -> Result<Option<Event>, HandshakeError> {
         while self.stage == Stage::AwaitingResponse {
             match self.read_head() {
                 Ok(Some(stage)) => self.stage = stage,
@@ -163,7 +163,7 @@ impl Session for Connect {
             }
         }
         match self.stage {
-            Stage::Failed(why) => Err(Distrust::Proxy(why)),
+            Stage::Failed(why) => Err(HandshakeError::Proxy(why)),
             Stage::AwaitingResponse | Stage::Open => Ok(None),
         }
     }
@@ -190,7 +190,7 @@ impl Session for Connect {
 
     /// Returns `None`: proxy errors are reported to the dialing state machine and need no separate
     /// event.
-    fn cut(&mut self) -> Option<Distrust> {
+    fn cut(&mut self) -> Option<HandshakeError> {
         None
     }
 }

@@ -5,7 +5,7 @@ use super::{Channel, Origin};
 use pico_core::Instant;
 use pico_core::host::Port;
 use pico_core::id::ConnId;
-use pico_core::note::{Distrust, Note, TlsError};
+use pico_core::log_event::{HandshakeError, LogEvent, TlsError};
 use pico_core::throttle::Throttle;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -100,27 +100,26 @@ impl PendingHandshakes {
     /// Returns the event to log for a connection that broke, or that the driver drops because of
     /// `why`. Returns `None` if the cause is not a handshake or authentication error, or if the
     /// event is suppressed by rate limiting.
-    #[doc(alias = "report_failure")]
-    pub fn distrust(
+    pub fn report_failure(
         &mut self,
         now: Instant,
         channel: &mut Channel,
-        why: Option<Distrust>,
-    ) -> Option<Note> {
+        why: Option<HandshakeError>,
+    ) -> Option<LogEvent> {
         if channel.is_in_preface() {
             return None;
         }
         // Do not log TLS handshake timeouts: idle connections to a public port are routine.
-        let why = why.filter(|_| !channel.is_tls()).or_else(|| channel.distrust())?;
-        if let Distrust::Tls(why) = why {
+        let why = why.filter(|_| !channel.is_tls()).or_else(|| channel.handshake_error())?;
+        if let HandshakeError::Tls(why) = why {
             // On an outbound connection, the state machine receives the TLS error and logs it.
             let Origin::Accepted(port, peer) = channel.origin() else { return None };
             let throttle = self.tls_throttles.entry((port, why)).or_default();
             let suppressed = throttle.tell(now, REPORT_INTERVAL)?;
-            return Some(Note::TlsFailed { port, peer, why, suppressed });
+            return Some(LogEvent::TlsFailed { port, peer, why, suppressed });
         }
         let suppressed = self.record_failure(now)?;
-        Some(Note::Untrusted { peer: channel.peer(), why, suppressed })
+        Some(LogEvent::Untrusted { peer: channel.peer(), why, suppressed })
     }
 
     /// Returns what to log about a connection that has ended in its preface stage, and the number

@@ -25,7 +25,7 @@ use super::tls::{Profile, TlsPort};
 use bytes::{Bytes, BytesMut};
 use pico_core::gossip::Ring;
 use pico_core::host::{self, Port};
-use pico_core::note::Distrust;
+use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -64,7 +64,7 @@ pub trait Session {
     /// Returns the next event, or `None` if more input is needed.
     ///
     /// An error is fatal, and later calls return it again. Any alert for the peer is in the outbox.
-    fn poll(&mut self) -> Result<Option<Event>, Distrust>;
+    fn poll(&mut self) -> Result<Option<Event>, HandshakeError>;
 
     /// Encrypts data from `outbox`, up to the session's buffer limit, and returns the number of
     /// bytes consumed. Returns 0 while earlier output is still waiting for the socket.
@@ -87,7 +87,7 @@ pub trait Session {
 
     /// Reports that the socket reached end of stream or failed without an authenticated
     /// [`Event::End`]. Returns the handshake or authentication error, if there was one.
-    fn cut(&mut self) -> Option<Distrust>;
+    fn cut(&mut self) -> Option<HandshakeError>;
 }
 
 /// An event produced by a transport.

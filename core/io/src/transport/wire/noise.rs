@@ -5,7 +5,7 @@ use super::inbox::Inbox;
 use super::{Cluster, Event, Session};
 use bytes::{Buf as _, BytesMut};
 use pico_core::gossip::Key;
-use pico_core::note::Distrust;
+use pico_core::log_event::HandshakeError;
 use pico_core::{Dice, Outbox, Seed};
 use snow::params::{CipherChoice, DHChoice, HashChoice};
 use snow::resolvers::{CryptoResolver, DefaultResolver};
@@ -30,7 +30,7 @@ enum Stage {
     /// The handshake is complete, and both sides have the transport keys.
     Established(Box<Transport>),
     /// The session failed with this error.
-    Failed(Distrust),
+    Failed(HandshakeError),
 }
 
 struct Transport {
@@ -77,7 +77,7 @@ impl Session for Noise {
         self.inbox.push(bytes);
     }
 
-    fn poll(&mut self) -> Result<Option<Event>, Distrust> {
+    fn poll(&mut self) -> Result<Option<Event>, HandshakeError> {
         loop {
             if let Stage::Established(transport) = &mut self.stage {
                 if transport.ended {
@@ -102,15 +102,15 @@ impl Session for Noise {
         }
     }
 
-    fn cut(&mut self) -> Option<Distrust> {
+    fn cut(&mut self) -> Option<HandshakeError> {
         if self.is_open() {
             return None;
         }
         match self.stage {
             Stage::Failed(why) => Some(why),
             Stage::Accepting(..) | Stage::Initiating(_) | Stage::Established(_) => {
-                self.stage = Stage::Failed(Distrust::Cut);
-                Some(Distrust::Cut)
+                self.stage = Stage::Failed(HandshakeError::Cut);
+                Some(HandshakeError::Cut)
             }
         }
     }
@@ -165,11 +165,11 @@ impl Session for Noise {
 
 impl Noise {
     /// Removes the next record from the inbox and returns its body, or `None` if it is incomplete.
-    fn record(&mut self) -> Result<Option<BytesMut>, Distrust> {
+    fn record(&mut self) -> Result<Option<BytesMut>, HandshakeError> {
         let wrong = match &self.stage {
             Stage::Failed(why) => return Err(*why),
-            Stage::Accepting(..) | Stage::Initiating(_) => Distrust::Clear,
-            Stage::Established(_) => Distrust::Forged,
+            Stage::Accepting(..) | Stage::Initiating(_) => HandshakeError::Clear,
+            Stage::Established(_) => HandshakeError::Forged,
         };
         let Some(head) = self.inbox.bytes.first_chunk() else { return Ok(None) };
         let length = usize::from(u16::from_be_bytes(*head));
@@ -189,21 +189,21 @@ impl Noise {
         Ok(Some(self.inbox.bytes.split_to(length)))
     }
 
-    fn process_record(&mut self, body: &[u8]) -> Result<(), Distrust> {
+    fn process_record(&mut self, body: &[u8]) -> Result<(), HandshakeError> {
         match &mut self.stage {
             Stage::Accepting(cluster, seed) => {
                 let Some((transport, answer)) = respond(cluster, seed, body) else {
-                    return self.fail(Distrust::Key);
+                    return self.fail(HandshakeError::Key);
                 };
                 self.stage = Stage::Established(Box::new(Transport::new(transport, false)));
                 self.put(&answer);
             }
             Stage::Initiating(state) => {
                 let read = state.read_message(body, &mut [0; HANDSHAKE_LEN]).is_ok();
-                let old = std::mem::replace(&mut self.stage, Stage::Failed(Distrust::Key));
-                let Stage::Initiating(state) = old else { return Err(Distrust::Key) };
+                let old = std::mem::replace(&mut self.stage, Stage::Failed(HandshakeError::Key));
+                let Stage::Initiating(state) = old else { return Err(HandshakeError::Key) };
                 let keys = state.into_transport_mode().ok().filter(|_| read);
-                let Some(keys) = keys else { return self.fail(Distrust::Key) };
+                let Some(keys) = keys else { return self.fail(HandshakeError::Key) };
                 self.stage = Stage::Established(Box::new(Transport::new(keys, true)));
             }
             Stage::Established(transport) => match transport.open(body) {
@@ -211,7 +211,7 @@ impl Noise {
                     transport.proven = true;
                     transport.decrypted = Some(bytes);
                 }
-                None => return self.fail(Distrust::Forged),
+                None => return self.fail(HandshakeError::Forged),
             },
             Stage::Failed(why) => return Err(*why),
         }
@@ -224,7 +224,7 @@ impl Noise {
         self.outbox.put(message);
     }
 
-    fn fail<T>(&mut self, why: Distrust) -> Result<T, Distrust> {
+    fn fail<T>(&mut self, why: HandshakeError) -> Result<T, HandshakeError> {
         self.stage = Stage::Failed(why);
         self.inbox = Inbox::default();
         self.outbox.clear();

@@ -8,7 +8,7 @@ use crate::transport::tls::Rejection;
 use bytes::{Buf as _, Bytes, BytesMut};
 use pico_core::Outbox;
 use pico_core::internal::client_hello::{self, Parsed};
-use pico_core::note::{Distrust, TlsError};
+use pico_core::log_event::{HandshakeError, TlsError};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::ServerName;
 use rustls::server::UnbufferedServerConnection;
@@ -57,7 +57,7 @@ enum Stage {
     Fresh,
     Handshake,
     Open,
-    Failed(Distrust),
+    Failed(HandshakeError),
 }
 
 /// What to encrypt as soon as rustls is ready to write: nothing, application data, or
@@ -136,7 +136,7 @@ impl Session for Tls {
         self.inbox.push(bytes);
     }
 
-    fn poll(&mut self) -> Result<Option<Event>, Distrust> {
+    fn poll(&mut self) -> Result<Option<Event>, HandshakeError> {
         loop {
             if let Some(event) = self.events.pop_front() {
                 return Ok(Some(event));
@@ -193,7 +193,7 @@ impl Session for Tls {
 
     /// A disconnect alone is not a TLS error: many clients close this way, and so do the TCP health
     /// checks of load balancers.
-    fn cut(&mut self) -> Option<Distrust> {
+    fn cut(&mut self) -> Option<HandshakeError> {
         match self.stage {
             Stage::Failed(why) => Some(why),
             Stage::Fresh | Stage::Handshake | Stage::Open => None,
@@ -298,10 +298,10 @@ impl Tls {
     }
 
     /// Fails the session and stores the error, because rustls reports an error only once.
-    fn fail(&mut self, why: TlsError) -> Distrust {
-        self.stage = Stage::Failed(Distrust::Tls(why));
+    fn fail(&mut self, why: TlsError) -> HandshakeError {
+        self.stage = Stage::Failed(HandshakeError::Tls(why));
         self.inbox = Inbox::default();
-        Distrust::Tls(why)
+        HandshakeError::Tls(why)
     }
 
     /// Runs one step of the rustls state machine, appending any decrypted data to `bytes`.

@@ -7,7 +7,7 @@ use crate::transport::tls::Rejection;
 use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::Fault;
-use pico_core::note::{Distrust, ProxyError};
+use pico_core::log_event::{HandshakeError, ProxyError};
 
 /// The TLS session with an HTTPS proxy, which lasts for the whole connection.
 #[derive(Debug)]
@@ -88,7 +88,9 @@ impl<S: Socket> Socket for UnderTls<'_, S> {
                 Err(why) => {
                     // Send the TLS alert to the proxy.
                     let _ = self.flush();
-                    let Distrust::Tls(why) = why else { return Err(Stop::Broken(Fault::Reset)) };
+                    let HandshakeError::Tls(why) = why else {
+                        return Err(Stop::Broken(Fault::Reset));
+                    };
                     return Err(Stop::Broken(Fault::Proxy(ProxyError::Tls(why))));
                 }
             }

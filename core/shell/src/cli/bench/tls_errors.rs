@@ -3,7 +3,7 @@
 //! The keys appear in the `errors` object of the JSON output, so they must not change when an error
 //! message is reworded.
 
-use pico_core::note::TlsError;
+use pico_core::log_event::TlsError;
 
 /// Returns the key for `error`.
 pub(super) const fn key(error: TlsError) -> &'static str {

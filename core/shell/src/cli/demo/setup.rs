@@ -5,8 +5,8 @@ use super::service::Service;
 use super::tcp::{self, Forwarder};
 use pico_core::agent::HostHeader;
 use pico_core::host::{App, Port};
-use pico_core::note::Note;
-use pico_io::driver::Notes;
+use pico_core::log_event::LogEvent;
+use pico_io::driver::LogSink;
 use pico_io::driver::process::MachineThread;
 use pico_io::embed::load_balancer::{Backend, BalancerThread};
 use pico_io::run::{Failure, agent};
@@ -54,7 +54,7 @@ pub(super) struct Agent {
     /// The nodes that hold the agent's tunnels, oldest first, according to the events received so
     /// far.
     pub(super) nodes: Vec<String>,
-    notes: Receiver<Note>,
+    log_events: Receiver<LogEvent>,
     drain: Box<dyn Fn()>,
 }
 
@@ -188,15 +188,15 @@ impl Agent {
         settings.settings.log_requests = false;
         settings.settings.tunnels = tunnels;
         let (sender, events) = channel();
-        let notes: Notes = Arc::new(move |note| {
+        let log_sink: LogSink = Arc::new(move |event| {
             // The receiver may have been dropped, so ignore send errors.
-            let _ = sender.send(note);
+            let _ = sender.send(event);
         });
-        let plan = agent::Plan::new(settings, notes)?;
+        let plan = agent::Plan::new(settings, log_sink)?;
         let drain = Box::new(plan.drain());
         let run = move || plan.run::<P>(false).map(|_| ());
         let thread = spawn(name, run)?;
-        Ok((Self { name, endpoint, service, nodes: Vec::new(), notes: events, drain }, thread))
+        Ok((Self { name, endpoint, service, nodes: Vec::new(), log_events: events, drain }, thread))
     }
 
     /// Processes the agent's events until it has `count` tunnels.
@@ -218,15 +218,15 @@ impl Agent {
     #[expect(clippy::wildcard_enum_match_arm, reason = "only tunnel events matter here")]
     fn await_event(&mut self) -> io::Result<()> {
         let late = |_| io::Error::other(format!("timed out waiting for {}", self.name));
-        match self.notes.recv_timeout(TIMEOUT).map_err(late)? {
-            Note::Online { node, .. } => self.nodes = vec![node],
-            Note::TunnelUp { node, .. } => self.nodes.push(node),
-            Note::TunnelDown { node, .. } => {
+        match self.log_events.recv_timeout(TIMEOUT).map_err(late)? {
+            LogEvent::Online { node, .. } => self.nodes = vec![node],
+            LogEvent::TunnelUp { node, .. } => self.nodes.push(node),
+            LogEvent::TunnelDown { node, .. } => {
                 if let Some(at) = self.nodes.iter().position(|at| *at == node) {
                     self.nodes.remove(at);
                 }
             }
-            Note::Offline { .. } => self.nodes.clear(),
+            LogEvent::Offline { .. } => self.nodes.clear(),
             _ => {}
         }
         Ok(())

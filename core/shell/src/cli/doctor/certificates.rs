@@ -11,7 +11,7 @@ use crate::cli::cert::quoted;
 use crate::cli::local_node::{CA_FILE_NAME, LocalNode};
 use pico_core::host::Fault;
 use pico_core::internal::certificates::{Page, Row};
-use pico_core::note::TlsError;
+use pico_core::log_event::TlsError;
 use pico_io::http_client::Error;
 use pico_io::log::outage::CERTIFICATE_REQUIRED;
 use pico_io::log::tls::last_outbound_rejection;

@@ -4,7 +4,7 @@ use http::{Method, StatusCode};
 use pico_core::Reason;
 use pico_core::host::Fault;
 use pico_core::internal::api;
-use pico_core::note::TlsError;
+use pico_core::log_event::TlsError;
 use pico_io::http_client::{Client, Error, Request, Response, Url};
 use pico_io::parse::address::format_host_port;
 use std::io;

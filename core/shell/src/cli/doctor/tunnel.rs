@@ -9,9 +9,9 @@ use crate::cli::demo::{Service, serve};
 use crate::cli::endpoint_name;
 use crate::cli::token_hint::PresentedToken;
 use pico_core::agent::HostHeader;
-use pico_core::note::{Note, Why};
+use pico_core::log_event::{DisconnectReason, LogEvent};
 use pico_io::config::{self, Agent, Sources};
-use pico_io::driver::Notes;
+use pico_io::driver::LogSink;
 use pico_io::http_client::Response;
 use pico_io::log::outage::{describe_outage, refusal};
 use pico_io::parse::address::{format_host_port, split_tls};
@@ -92,7 +92,7 @@ pub(super) fn check(cx: &mut Context) -> Result<Outcome, Problem> {
 pub(super) struct TestTunnel {
     secret: String,
     stop: Box<dyn Fn()>,
-    notes: Receiver<Note>,
+    log_events: Receiver<LogEvent>,
 }
 
 /// [`TestTunnel::open`] for one runtime.
@@ -117,14 +117,14 @@ impl TestTunnel {
             "check that proxy.agents is true, and that any load balancer forwards WebSocket",
         );
         loop {
-            let (why, status, cause) = match tunnel.notes.recv_timeout(TIMEOUT) {
-                Ok(Note::Online { .. }) => return Ok(tunnel),
-                Ok(Note::Rejected { status, code, .. }) => {
+            let (why, status, cause) = match tunnel.log_events.recv_timeout(TIMEOUT) {
+                Ok(LogEvent::Online { .. }) => return Ok(tunnel),
+                Ok(LogEvent::Rejected { status, code, .. }) => {
                     let cause = code.is_empty().then(find_cause).flatten();
                     (refusal(status, &code, endpoint), status, cause)
                 }
-                Ok(Note::Offline { why, .. }) => {
-                    let status = if let Why::Status(it) = why { it } else { 0 };
+                Ok(LogEvent::Offline { why, .. }) => {
+                    let status = if let DisconnectReason::Status(it) = why { it } else { 0 };
                     (describe_outage(why, endpoint), status, find_cause())
                 }
                 Ok(_) => continue,
@@ -179,8 +179,8 @@ impl TestTunnel {
         agent.settings.listeners = vec![listener];
         agent.report_gateways = true;
         let _ = PresentedToken::of(&agent).explain();
-        let (sender, notes) = channel();
-        let sink: Notes = Arc::new(move |note| drop(sender.send(note)));
+        let (sender, log_events) = channel();
+        let sink: LogSink = Arc::new(move |event| drop(sender.send(event)));
         let plan = Plan::new(agent, sink)?.with_authority(authority);
         let drain = plan.drain();
         spawn("doctor-agent", move || plan.run::<P>(false))?;
@@ -188,7 +188,7 @@ impl TestTunnel {
             drain();
             service.send(());
         });
-        Ok(Self { secret, stop, notes })
+        Ok(Self { secret, stop, log_events })
     }
 
     /// Returns whether `body` comes from this tunnel's service.
@@ -201,8 +201,8 @@ impl Drop for TestTunnel {
     /// Waits briefly for a clean close, so that the node does not record a lost tunnel.
     fn drop(&mut self) {
         (self.stop)();
-        let is_running = |note| !matches!(note, Note::Drained { .. });
-        while self.notes.recv_timeout(CLOSE_TIMEOUT).is_ok_and(is_running) {}
+        let is_running = |event| !matches!(event, LogEvent::Drained { .. });
+        while self.log_events.recv_timeout(CLOSE_TIMEOUT).is_ok_and(is_running) {}
     }
 }
 

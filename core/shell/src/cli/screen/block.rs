@@ -5,12 +5,12 @@
 mod tests;
 
 use super::{
-    Listed, Shared, access, describe_outage, millis, node_only_notes, plain, refusal, url,
+    Listed, Shared, access, describe_outage, millis, node_only_log_events, plain, refusal, url,
 };
 use crate::cli::table::wrapped;
 use console::{Style, measure_text_width, truncate_str};
 use pico_core::event::{ListenerAccess, Restriction};
-use pico_core::note::{Note, Request};
+use pico_core::log_event::{LogEvent, Request};
 use pico_core::{Instant, Reason};
 use pico_io::log::escape;
 use pico_io::log::units::size;
@@ -147,31 +147,36 @@ impl Block {
 
     /// Updates the status block for an agent event. Returns the line to print above the block, if
     /// any.
-    pub(super) fn note(&mut self, now: Instant, note: &Note, viewport: Viewport) -> Option<String> {
-        match note {
-            Note::Request(request) => {
+    pub(super) fn on_log_event(
+        &mut self,
+        now: Instant,
+        event: &LogEvent,
+        viewport: Viewport,
+    ) -> Option<String> {
+        match event {
+            LogEvent::Request(request) => {
                 self.served += 1;
                 self.failed += u64::from(request.reason.is_some());
                 Some(self.request(request, viewport))
             }
-            Note::Online { endpoint, service, node, rtt } => {
+            LogEvent::Online { endpoint, service, node, rtt } => {
                 let nodes = vec![(node.clone(), *rtt)];
                 self.set(endpoint, service, Status::Online { nodes });
                 None
             }
-            Note::TunnelUp { endpoint, service, node, rtt } => {
+            LogEvent::TunnelUp { endpoint, service, node, rtt } => {
                 if let Some(nodes) = self.nodes(endpoint, service) {
                     nodes.push((node.clone(), *rtt));
                 }
                 None
             }
-            Note::TunnelDown { endpoint, service, node, .. } => {
+            LogEvent::TunnelDown { endpoint, service, node, .. } => {
                 self.leave(endpoint, service, node);
                 // An empty node name means that a reconnection attempt failed, not that a tunnel
                 // was lost, so print nothing.
-                if node.is_empty() { None } else { self.line(note) }
+                if node.is_empty() { None } else { self.line(event) }
             }
-            Note::Offline { endpoint, service, server, why, retry } => {
+            LogEvent::Offline { endpoint, service, server, why, retry } => {
                 let why = format!("{server}: {}", describe_outage(*why, endpoint));
                 let name = self.shared.name(endpoint, service);
                 let line = format!("Status     {name} offline  {why}");
@@ -181,38 +186,38 @@ impl Block {
                 // status block.
                 matches!(before, Some(Status::Online { .. })).then_some(line)
             }
-            Note::PublicUrls { endpoint, service, urls } => {
+            LogEvent::PublicUrls { endpoint, service, urls } => {
                 if let Some(row) = self.row(endpoint, service) {
                     row.urls.clone_from(urls);
                 }
                 // With several listeners, the status block has no space for their URLs, so print
                 // the URLs above it.
-                if self.rows.len() > 1 { self.line(note) } else { None }
+                if self.rows.len() > 1 { self.line(event) } else { None }
             }
-            Note::Rejected { endpoint, service, status, code } => {
+            LogEvent::Rejected { endpoint, service, status, code } => {
                 self.set(endpoint, service, Status::Refused(refusal(*status, code, endpoint)));
-                self.line(note)
+                self.line(event)
             }
-            Note::Draining { .. } => {
+            LogEvent::Draining { .. } => {
                 self.phase = Phase::Stopping;
-                self.line(note)
+                self.line(event)
             }
-            Note::Moving { endpoint, service, node } => {
+            LogEvent::Moving { endpoint, service, node } => {
                 self.leave(endpoint, service, node);
-                self.line(note)
+                self.line(event)
             }
-            Note::Drained { .. } => {
+            LogEvent::Drained { .. } => {
                 self.phase = Phase::Stopped;
-                self.line(note)
+                self.line(event)
             }
-            Note::ServiceUnreachable { .. } | Note::BadResponse { .. } => self.line(note),
-            node_only_notes!() => None,
+            LogEvent::ServiceUnreachable { .. } | LogEvent::BadResponse { .. } => self.line(event),
+            node_only_log_events!() => None,
         }
     }
 
     /// Formats an event as a line for the terminal.
-    fn line(&self, note: &Note) -> Option<String> {
-        plain::line(note, &self.shared).map(|line| escape(&line).into())
+    fn line(&self, event: &LogEvent) -> Option<String> {
+        plain::line(event, &self.shared).map(|line| escape(&line).into())
     }
 
     /// Returns whether the status block shows a reconnection countdown and so needs periodic

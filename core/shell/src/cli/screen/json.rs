@@ -1,8 +1,8 @@
 //! JSON output, with one object per event.
 
-use super::{Listed, describe_outage, millis, node_only_notes, refusal, url};
+use super::{Listed, describe_outage, millis, node_only_log_events, refusal, url};
 use pico_core::event::{ListenerAccess, Restriction};
-use pico_core::note::{Note, Request};
+use pico_core::log_event::{LogEvent, Request};
 use pico_io::log::outage::micros;
 use pico_io::run::agent_reload::Change;
 use pico_io::sys::clock::Clock;
@@ -70,48 +70,48 @@ pub(super) fn paused(paused: bool) -> String {
 }
 
 /// Formats an event, or returns `None` if the agent does not display it.
-pub(super) fn line(note: &Note) -> Option<String> {
-    Some(stamped(match note {
-        Note::Request(request) => self::request(request),
-        Note::Online { endpoint, service, node, rtt } => {
+pub(super) fn line(event: &LogEvent) -> Option<String> {
+    Some(stamped(match event {
+        LogEvent::Request(request) => self::request(request),
+        LogEvent::Online { endpoint, service, node, rtt } => {
             let fields = json!({ "node": node, "rtt_us": micros(*rtt) });
             of_listener("online", endpoint, service, fields)
         }
-        Note::Moving { endpoint, service, node } => {
+        LogEvent::Moving { endpoint, service, node } => {
             of_listener("moving", endpoint, service, json!({ "node": node }))
         }
-        Note::Offline { endpoint, service, server, why, retry } => {
+        LogEvent::Offline { endpoint, service, server, why, retry } => {
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             let fields = json!({ "server": server, "why": why, "retry_ms": retry });
             of_listener("offline", endpoint, service, fields)
         }
-        Note::TunnelUp { endpoint, service, node, rtt } => {
+        LogEvent::TunnelUp { endpoint, service, node, rtt } => {
             let fields = json!({ "node": node, "rtt_us": micros(*rtt) });
             of_listener("tunnel_up", endpoint, service, fields)
         }
-        Note::TunnelDown { endpoint, service, node, server, why, retry } => {
+        LogEvent::TunnelDown { endpoint, service, node, server, why, retry } => {
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             let fields = json!({ "node": node, "server": server, "why": why, "retry_ms": retry });
             of_listener("tunnel_down", endpoint, service, fields)
         }
-        Note::PublicUrls { endpoint, service, urls } => {
+        LogEvent::PublicUrls { endpoint, service, urls } => {
             of_listener("public", endpoint, service, json!({ "urls": urls }))
         }
-        Note::Rejected { endpoint, service, status, code } => {
+        LogEvent::Rejected { endpoint, service, status, code } => {
             let why = refusal(*status, code, endpoint);
             let fields = json!({ "status": status, "code": code, "why": why });
             of_listener("refused", endpoint, service, fields)
         }
-        Note::ServiceUnreachable { endpoint, service, fault } => {
+        LogEvent::ServiceUnreachable { endpoint, service, fault } => {
             let fields = json!({ "why": pico_io::log::outage::service_fault(service, *fault) });
             of_listener("service_unreachable", endpoint, service, fields)
         }
-        Note::BadResponse { endpoint, service, defect } => {
+        LogEvent::BadResponse { endpoint, service, defect } => {
             of_listener("bad_response", endpoint, service, json!({ "why": defect.to_string() }))
         }
-        Note::Draining { calls } => json!({ "event": "stopping", "requests": calls }),
-        Note::Drained { cut } => json!({ "event": "stopped", "cut": cut }),
-        node_only_notes!() => return None,
+        LogEvent::Draining { calls } => json!({ "event": "stopping", "requests": calls }),
+        LogEvent::Drained { cut } => json!({ "event": "stopped", "cut": cut }),
+        node_only_log_events!() => return None,
     }))
 }
 

@@ -5,7 +5,7 @@ use super::block::{Block, Viewport};
 use super::{Listed, is_foreground, keys};
 use console::{Term, measure_text_width, truncate_str};
 use pico_core::event::ListenerAccess;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_io::log::escape;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::thread::spawn;
@@ -25,7 +25,7 @@ pub(crate) struct Live {
 /// A message to the drawing thread.
 pub(super) enum Event {
     /// An event from the agent.
-    Note(Box<Note>),
+    Log(Box<LogEvent>),
     /// Who can reach a listener.
     Access(Listed, ListenerAccess),
     /// The lines that describe a listener's private link.
@@ -147,9 +147,10 @@ impl Painter {
 
     fn take(&mut self, event: Event, lines: &mut Vec<String>) -> Option<SyncSender<()>> {
         match event {
-            Event::Note(note) => {
+            Event::Log(log_event) => {
                 let viewport = self.viewport();
-                if let Some(line) = self.block.note(self.clock.now(), &note, viewport) {
+                if let Some(line) = self.block.on_log_event(self.clock.now(), &log_event, viewport)
+                {
                     let line = format!("  {}   {line}", Clock::time_of_day());
                     self.scroll(truncate_str(&line, viewport.width, "…").into_owned(), lines);
                 }

@@ -17,7 +17,7 @@ use outages::Outages;
 use pico_core::Reason;
 use pico_core::agent::ListenerOptions;
 use pico_core::event::{ListenerAccess, Mismatch, ServiceRole};
-use pico_core::note::{Note, Request};
+use pico_core::log_event::{LogEvent, Request};
 use pico_io::log;
 use pico_io::log::outage::{describe_fault, describe_outage, millis, refusal};
 use pico_io::run::agent_reload::Change;
@@ -28,30 +28,30 @@ use std::sync::{PoisonError, RwLock};
 
 /// A pattern for the events that only a node emits, which the agent's screen ignores. It keeps the
 /// matches exhaustive: a new event must be added either here or to each output format.
-macro_rules! node_only_notes {
+macro_rules! node_only_log_events {
     () => {
-        Note::Registered { .. }
-            | Note::RegisteredBy { .. }
-            | Note::Unregistered { .. }
-            | Note::Refused { .. }
-            | Note::AgentRefused { .. }
-            | Note::Revoked { .. }
-            | Note::Exceeded { .. }
-            | Note::Denied { .. }
-            | Note::NodeFound { .. }
-            | Note::NodeGone { .. }
-            | Note::Alone { .. }
-            | Note::Deserted
-            | Note::LinkUp { .. }
-            | Note::LinkDown { .. }
-            | Note::Joined { .. }
-            | Note::Rebalancing { .. }
-            | Note::Untrusted { .. }
-            | Note::TlsFailed { .. }
-            | Note::Namesake { .. }
+        LogEvent::Registered { .. }
+            | LogEvent::RegisteredBy { .. }
+            | LogEvent::Unregistered { .. }
+            | LogEvent::Refused { .. }
+            | LogEvent::AgentRefused { .. }
+            | LogEvent::Revoked { .. }
+            | LogEvent::Exceeded { .. }
+            | LogEvent::Denied { .. }
+            | LogEvent::NodeFound { .. }
+            | LogEvent::NodeGone { .. }
+            | LogEvent::Alone { .. }
+            | LogEvent::Deserted
+            | LogEvent::LinkUp { .. }
+            | LogEvent::LinkDown { .. }
+            | LogEvent::Joined { .. }
+            | LogEvent::Rebalancing { .. }
+            | LogEvent::Untrusted { .. }
+            | LogEvent::TlsFailed { .. }
+            | LogEvent::Namesake { .. }
     };
 }
-use node_only_notes;
+use node_only_log_events;
 
 /// The output mode that the user selected.
 #[derive(Clone, Copy, PartialEq)]
@@ -250,21 +250,21 @@ impl Screen {
     }
 
     /// Displays an event.
-    pub(crate) fn show(&self, note: &Note) {
-        report::record(note);
+    pub(crate) fn show(&self, event: &LogEvent) {
+        report::record(event);
         match self {
-            Self::Live(live) => live.send(Event::Note(Box::new(note.clone()))),
+            Self::Live(live) => live.send(Event::Log(Box::new(event.clone()))),
             Self::Plain(shared, outages) => {
                 let shared = shared.read().unwrap_or_else(PoisonError::into_inner);
-                if let Note::Request(request) = note {
+                if let LogEvent::Request(request) = event {
                     log::print(&plain::request(stamped(""), request, shared.many));
                 } else if let Some(line) =
-                    plain::line(note, &shared).filter(|_| outages.should_print(note))
+                    plain::line(event, &shared).filter(|_| outages.should_print(event))
                 {
                     log::print(&stamped(&line));
                 }
             }
-            Self::Json => json::line(note).iter().for_each(|line| log::print(line)),
+            Self::Json => json::line(event).iter().for_each(|line| log::print(line)),
             Self::Nothing => {}
         }
     }

@@ -1,11 +1,11 @@
 //! Plain text output, with one line per event.
 
 use super::{
-    Listed, Shared, describe_fault, describe_outage, millis, node_only_notes, refusal, url,
+    Listed, Shared, describe_fault, describe_outage, millis, node_only_log_events, refusal, url,
 };
 use pico_core::Reason;
 use pico_core::internal::agent::socket_fault;
-use pico_core::note::{Note, Request};
+use pico_core::log_event::{LogEvent, Request};
 use pico_io::log::units::append_size;
 use pico_io::run::agent_reload::Change;
 
@@ -25,51 +25,51 @@ pub(super) fn changed(change: Change, listed: &Listed) -> String {
 }
 
 /// Formats an event, or returns `None` if the agent does not display it.
-pub(super) fn line(note: &Note, shared: &Shared) -> Option<String> {
-    Some(match note {
-        Note::Request(request) => self::request(String::new(), request, shared.many),
-        Note::Online { endpoint, service, node, rtt } => {
+pub(super) fn line(event: &LogEvent, shared: &Shared) -> Option<String> {
+    Some(match event {
+        LogEvent::Request(request) => self::request(String::new(), request, shared.many),
+        LogEvent::Online { endpoint, service, node, rtt } => {
             let name = shared.name(endpoint, service);
             format!("Status     {name} online   node {node}   rtt {} ms", millis(*rtt))
         }
-        Note::Moving { endpoint, service, node } => {
+        LogEvent::Moving { endpoint, service, node } => {
             let name = shared.name(endpoint, service);
             format!("Status     {name} moving   replacing the tunnel to node {node}")
         }
-        Note::Offline { endpoint, service, server, why, retry } => {
+        LogEvent::Offline { endpoint, service, server, why, retry } => {
             let name = shared.name(endpoint, service);
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             format!("Status     {name} offline  {server}: {why}; next attempt in {retry} ms")
         }
-        Note::TunnelUp { endpoint, service, node, rtt } => {
+        LogEvent::TunnelUp { endpoint, service, node, rtt } => {
             let (name, rtt) = (shared.name(endpoint, service), millis(*rtt));
             format!("Tunnel     {name} up       node {node}   rtt {rtt} ms")
         }
-        Note::TunnelDown { endpoint, service, node, server, why, retry } => {
+        LogEvent::TunnelDown { endpoint, service, node, server, why, retry } => {
             let name = shared.name(endpoint, service);
             let (why, retry) = (describe_outage(*why, endpoint), millis(*retry));
             let node = if node.is_empty() { String::new() } else { format!("node {node}   ") };
             format!("Tunnel     {name} down     {node}{server}: {why}; next attempt in {retry} ms")
         }
-        Note::PublicUrls { endpoint, service, urls } if urls.is_empty() => {
+        LogEvent::PublicUrls { endpoint, service, urls } if urls.is_empty() => {
             format!("Public     {} no longer has a public URL", shared.name(endpoint, service))
         }
-        Note::PublicUrls { service, urls, .. } => public(urls, service),
-        Note::Rejected { endpoint, service, status, code } => {
+        LogEvent::PublicUrls { service, urls, .. } => public(urls, service),
+        LogEvent::Rejected { endpoint, service, status, code } => {
             let name = shared.name(endpoint, service);
             format!("Status     {name} refused  {}", refusal(*status, code, endpoint))
         }
-        Note::ServiceUnreachable { endpoint, service, fault } => {
+        LogEvent::ServiceUnreachable { endpoint, service, fault } => {
             let why = socket_fault(service, *fault)
                 .map_or_else(|| describe_fault(*fault, "service"), String::from);
             format!("Service    {endpoint} -> {service}: {why}")
         }
-        Note::BadResponse { endpoint, service, defect } => {
+        LogEvent::BadResponse { endpoint, service, defect } => {
             format!("Service    {endpoint} -> {service}: bad response: {defect}")
         }
-        Note::Draining { calls } => format!("Stopping   {calls} requests in flight"),
-        Note::Drained { cut } => format!("Stopped    {cut} requests aborted"),
-        node_only_notes!() => return None,
+        LogEvent::Draining { calls } => format!("Stopping   {calls} requests in flight"),
+        LogEvent::Drained { cut } => format!("Stopped    {cut} requests aborted"),
+        node_only_log_events!() => return None,
     })
 }
 

@@ -3,7 +3,7 @@
 use super::{Listed, access, describe_outage, refusal};
 use crate::cli::{daemon, service};
 use pico_core::event::ListenerAccess;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::thread::{lock, spawn};
 use serde::{Deserialize, Serialize};
@@ -113,20 +113,20 @@ pub(super) fn set_access(endpoint: &str, service: &str, access: &ListenerAccess)
 }
 
 /// Records an event, if it affects the status.
-pub(super) fn record(note: &Note) {
-    if let Note::Online { endpoint, service, .. } = note {
+pub(super) fn record(event: &LogEvent) {
+    if let LogEvent::Online { endpoint, service, .. } = event {
         change_one(endpoint, service, |it| (it.status, it.reason) = (Status::Online, None));
-    } else if let Note::Offline { endpoint, service, server, why, .. } = note {
+    } else if let LogEvent::Offline { endpoint, service, server, why, .. } = event {
         change_one(endpoint, service, |it| {
             it.set_offline(format!("{server}: {}", describe_outage(*why, endpoint)));
         });
-    } else if let Note::Rejected { endpoint, service, status, code } = note {
+    } else if let LogEvent::Rejected { endpoint, service, status, code } = event {
         change_one(endpoint, service, |it| {
             it.set_offline(format!("refused with {}", refusal(*status, code, endpoint)));
         });
-    } else if let Note::PublicUrls { endpoint, service, urls } = note {
+    } else if let LogEvent::PublicUrls { endpoint, service, urls } = event {
         change_one(endpoint, service, |it| it.urls.clone_from(urls));
-    } else if let Note::Draining { .. } = note {
+    } else if let LogEvent::Draining { .. } = event {
         change(|state| state.interruption = Some("the agent is stopping"));
     }
 }

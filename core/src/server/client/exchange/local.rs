@@ -4,7 +4,7 @@
 use super::Exchange;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -80,9 +80,14 @@ impl Exchange {
         let (endpoint, rule) = (endpoint.as_str().into(), rule.endpoint.as_str());
         call.record.refused_by = Some(format!("rule {rule}"));
         let address = call.record.client.unwrap_or(client.peer.ip());
-        let note =
-            Note::Denied { endpoint, rule: rule.into(), client: address, reason, suppressed: 0 };
-        client.actions.push_back(Action::note(note));
+        let log_event = LogEvent::Denied {
+            endpoint,
+            rule: rule.into(),
+            client: address,
+            reason,
+            suppressed: 0,
+        };
+        client.actions.push_back(Action::log(log_event));
     }
 
     /// Records which rule or quota refused the request.

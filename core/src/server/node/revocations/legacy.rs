@@ -7,7 +7,7 @@
 use crate::access::auth::Revocation;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::cluster::gossip::{self, NOTE_PROGRAM};
+use crate::cluster::gossip::{self, METADATA_PROGRAM};
 use crate::routing::EndpointId;
 use crate::server::directory_entry::DirectoryEntry;
 
@@ -68,7 +68,7 @@ impl LegacyEntries {
 pub(super) fn older_nodes(gossip: &gossip::Machine) -> impl Iterator<Item = InstanceId> {
     let live = gossip.views().map(|view| view.member).filter(|member| member.state.is_live());
     let older = live.filter(|member| {
-        let version = member.notes.iter().find(|(key, _)| *key == NOTE_PROGRAM);
+        let version = member.notes.iter().find(|(key, _)| *key == METADATA_PROGRAM);
         version.is_none_or(|(_, version)| &**version == "0.1.0")
     });
     older.map(|member| member.boot)

@@ -15,7 +15,7 @@ use crate::basics::wall::Wall;
 use crate::cluster::records::{self, Kind, Record};
 use crate::interface::event::Event;
 use crate::interface::host::Port;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::routing::EndpointId;
 use crate::server::directory_entry::DirectoryEntry;
 use legacy::LegacyEntries;
@@ -62,7 +62,7 @@ pub(super) enum Action {
     Advertise(DirectoryEntry),
     /// Close all tunnels of this endpoint.
     Disconnect(EndpointId),
-    Note(Note),
+    Log(LogEvent),
     Event(Event),
 }
 
@@ -131,7 +131,7 @@ impl Revocations {
         if revocation.of == Revoked::Tunnels {
             self.actions.extend(name.parse().map(Action::Disconnect));
         }
-        self.actions.push_back(Action::Note(Note::Revoked { what, name }));
+        self.actions.push_back(Action::Log(LogEvent::Revoked { what, name }));
     }
 
     fn lift(&mut self, revocation: &Revocation) {

@@ -11,7 +11,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
 use crate::interface::host::Port;
-use crate::interface::note::Note;
+use crate::interface::log_event::LogEvent;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::server as http1;
 use crate::protocols::tcp;
@@ -104,9 +104,13 @@ impl AgentConnection {
             Limit::Node(_) => {
                 let token = admitted.token.as_ref().map(|(token, _)| token);
                 self.actions.extend(admitted.refusal(token, reason));
-                let note =
-                    Note::Refused { port: Port::Upstream, peer: self.peer, reason, suppressed: 0 };
-                self.refuse_with(now, reply, note);
+                let event = LogEvent::Refused {
+                    port: Port::Upstream,
+                    peer: self.peer,
+                    reason,
+                    suppressed: 0,
+                };
+                self.refuse_with(now, reply, event);
             }
             Limit::Tenant(_) => {
                 self.postpone(now, &admitted, (reason, Cause::QuotaExceeded), reply);
@@ -173,8 +177,9 @@ impl AgentConnection {
     }
 
     fn refuse(&mut self, now: Instant, reason: Reason) {
-        let note = Note::Refused { port: Port::Upstream, peer: self.peer, reason, suppressed: 0 };
-        self.refuse_with(now, answer::error_response(reason, ""), note);
+        let event =
+            LogEvent::Refused { port: Port::Upstream, peer: self.peer, reason, suppressed: 0 };
+        self.refuse_with(now, answer::error_response(reason, ""), event);
     }
 
     /// Refuses an agent's handshake, and logs the endpoint and the token's subject, which may be
@@ -189,8 +194,8 @@ impl AgentConnection {
     ) {
         self.actions.extend(admitted.refusal(token, reason));
         let (endpoint, subject, peer) = (admitted.key.id.to_string(), subject.into(), self.peer);
-        let note = Note::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
-        self.refuse_with(now, answer::error_response(reason, ""), note);
+        let event = LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
+        self.refuse_with(now, answer::error_response(reason, ""), event);
     }
 
     /// Refuses an authorized agent with a response that makes the agent retry.
@@ -205,15 +210,16 @@ impl AgentConnection {
             admitted.token.as_ref().map(|(it, access)| (it, access.name())).unzip();
         self.actions.extend(admitted.refusal_with_cause(token, reason, Some(cause)));
         let (endpoint, subject) = (admitted.key.id.to_string(), subject.unwrap_or("").into());
-        let note = Note::AgentRefused { endpoint, subject, peer: self.peer, reason, suppressed: 0 };
-        self.refuse_with(now, reply, note);
+        let event =
+            LogEvent::AgentRefused { endpoint, subject, peer: self.peer, reason, suppressed: 0 };
+        self.refuse_with(now, reply, event);
     }
 
-    fn refuse_with(&mut self, now: Instant, reply: answer::Reply, note: Note) {
+    fn refuse_with(&mut self, now: Instant, reply: answer::Reply, event: LogEvent) {
         if let Stage::Opening(handshake) = &mut self.stage {
             handshake.reply(now, reply);
         }
-        self.actions.push_back(Action::note(note));
+        self.actions.push_back(Action::log(event));
     }
 }
 

@@ -192,7 +192,7 @@ impl Authorizer {
             return;
         };
         if let Ok(access) = &access {
-            self.postdated.note(cx.unix(), access.principal());
+            self.postdated.record(cx.unix(), access.principal());
         }
         for conn in waiting {
             self.deliver_access(cx, conn, presented.clone(), access.clone());

@@ -34,7 +34,7 @@ impl Postdated {
     }
 
     /// Remembers a verified token if its issue time is slightly in the future.
-    pub(super) fn note(&mut self, now: u64, holder: &Arc<Principal>) {
+    pub(super) fn record(&mut self, now: u64, holder: &Arc<Principal>) {
         let grant = &holder.grant;
         // Keep a token beyond its issue time, because a revocation can arrive with a delay.
         self.0.retain(|_, tokens| {

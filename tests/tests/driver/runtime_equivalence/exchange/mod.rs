@@ -179,8 +179,8 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
     let workers = u16::try_from(ports.len()).unwrap();
     let post = Post::new(workers);
     let wiring = |me, ports| {
-        let (post, notes) = (post.clone(), Arc::new(|_| {}));
-        Wiring { clock, post, me, ports, datagrams: None, wires: Wires::plain(), notes }
+        let (post, log_sink) = (post.clone(), Arc::new(|_| {}));
+        Wiring { clock, post, me, ports, datagrams: None, wires: Wires::plain(), notes: log_sink }
     };
     let control = run::<S, _>(node(began, workers), wiring(Address::Node, Vec::new()));
     let workers = (0..workers).zip(ports).map(|(id, ports)| {
@@ -189,7 +189,7 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
     let workers = workers.collect();
     let me = Address::Worker(WorkerId(0));
     let mail = Post::new(1);
-    let (ports, notes) = (Vec::new(), Arc::new(|_| {}));
+    let (ports, log_sink) = (Vec::new(), Arc::new(|_| {}));
     let wiring = Wiring {
         clock,
         post: mail.clone(),
@@ -197,7 +197,7 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
         ports,
         datagrams: None,
         wires: Wires::plain(),
-        notes,
+        notes: log_sink,
     };
     let tunnel = run::<A, _>(agent(began, &names, seed), wiring);
     let mut stage = Stage { to, service, node: control, workers, agent: tunnel, post, mail };

@@ -4,7 +4,7 @@ use super::Tape;
 use super::peer::Peer;
 use pico_core::host::{Action, Address};
 use pico_core::id::WorkerId;
-use pico_core::note::Note;
+use pico_core::log_event::LogEvent;
 use pico_core::{agent, server};
 use pico_shell::Post;
 use std::net::{SocketAddr, TcpListener};
@@ -23,7 +23,8 @@ pub struct Stage {
 
 impl Stage {
     pub fn play(&mut self) {
-        self.agent.acted("online", |action| matches!(action, Action::Note(Note::Online { .. })));
+        self.agent
+            .acted("online", |action| matches!(action, Action::Note(LogEvent::Online { .. })));
         self.clients().heard("Routes(Routes");
         self.clients().next_scene();
         let service = self.kept_alive();

@@ -1,7 +1,7 @@
 //! Tests for the rendering of the live screen.
 
 use super::*;
-use pico_core::note::Why;
+use pico_core::log_event::DisconnectReason;
 
 const WIDE: Viewport = Viewport { width: 100, height: 24, colour: false };
 
@@ -20,17 +20,18 @@ fn at(secs: u64) -> Instant {
     Instant::ZERO + Duration::from_secs(secs)
 }
 
-fn online(listed: &Listed) -> Note {
+fn online(listed: &Listed) -> LogEvent {
     let Listed { endpoint, service } = listed.clone();
     let (node, rtt) = ("pico-1\u{1b}[2J".into(), Duration::from_millis(12));
-    Note::Online { endpoint, service, node, rtt }
+    LogEvent::Online { endpoint, service, node, rtt }
 }
 
 /// Returns an event for a lost connection to `server`, with a retry after `secs` seconds.
-fn offline(listed: &Listed, server: &str, secs: u64) -> Note {
+fn offline(listed: &Listed, server: &str, secs: u64) -> LogEvent {
     let Listed { endpoint, service } = listed.clone();
-    let (why, retry) = (Why::Reason(Reason::ConnectionLost), Duration::from_secs(secs));
-    Note::Offline { endpoint, service, server: server.into(), why, retry }
+    let (why, retry) =
+        (DisconnectReason::Reason(Reason::ConnectionLost), Duration::from_secs(secs));
+    LogEvent::Offline { endpoint, service, server: server.into(), why, retry }
 }
 
 #[test]
@@ -39,7 +40,7 @@ fn single_endpoint_is_shown_with_one_line_per_field() {
     let mut block = Block::new(shops.clone(), Some("http://localhost:8001/".into()));
     let expected = ["  Endpoint   shop-0  ->  http://localhost:3000", "  Status     connecting"];
     assert_eq!(block.lines(at(0), WIDE)[..2], expected);
-    assert_eq!(block.note(at(0), &online(&shops[0]), WIDE), None);
+    assert_eq!(block.on_log_event(at(0), &online(&shops[0]), WIDE), None);
     let lines = block.lines(at(0), WIDE);
     assert_eq!(lines[1], "  Status     online   node pico-1\\u001b[2J   rtt 12 ms");
     let hint = "  Try it     curl -H 'x-pico-endpoint: shop-0' http://localhost:8001/";
@@ -59,17 +60,17 @@ fn status_line_lists_every_connected_node() {
     let mut block = Block::new(shops.clone(), None);
     let Listed { endpoint, service } = shops[0].clone();
     let (node, rtt) = ("pico-2".to_owned(), Duration::from_millis(9));
-    let up = Note::TunnelUp {
+    let up = LogEvent::TunnelUp {
         endpoint: endpoint.clone(),
         service: service.clone(),
         node: node.clone(),
         rtt,
     };
-    let (server, why) = ("10.0.0.1:8002".into(), Why::Reason(Reason::ConnectionLost));
-    let down = Note::TunnelDown { endpoint, service, node, server, why, retry: rtt };
-    block.note(at(0), &online(&shops[0]), WIDE);
-    let mut status = |note: &Note| {
-        let line = block.note(at(0), note, WIDE);
+    let (server, why) = ("10.0.0.1:8002".into(), DisconnectReason::Reason(Reason::ConnectionLost));
+    let down = LogEvent::TunnelDown { endpoint, service, node, server, why, retry: rtt };
+    block.on_log_event(at(0), &online(&shops[0]), WIDE);
+    let mut status = |event: &LogEvent| {
+        let line = block.on_log_event(at(0), event, WIDE);
         (line, block.lines(at(0), WIDE)[1].clone())
     };
     let both = "  Status     online   node pico-1\\u001b[2J, pico-2   rtt 9 ms";
@@ -84,9 +85,9 @@ fn public_url_is_shown_when_the_endpoint_has_one() {
     let told = |shops: &[Listed]| {
         let mut block = Block::new(shops.to_vec(), Some("http://localhost:8001/".into()));
         let Listed { endpoint, service } = shops[0].clone();
-        block.note(at(0), &online(&shops[0]), WIDE);
-        let note = Note::PublicUrls { endpoint, service, urls: vec!["https://a.b".into()] };
-        (block.note(at(0), &note, WIDE), block.lines(at(0), WIDE))
+        block.on_log_event(at(0), &online(&shops[0]), WIDE);
+        let event = LogEvent::PublicUrls { endpoint, service, urls: vec!["https://a.b".into()] };
+        (block.on_log_event(at(0), &event, WIDE), block.lines(at(0), WIDE))
     };
     let public = "Public     https://a.b  ->  http://localhost:3000";
     let (line, block) = told(&shops(1));
@@ -118,7 +119,9 @@ fn request_line_truncates_the_path_but_not_the_failure_reason() {
             upstream: None,
             node: None,
         };
-        let line = block.note(at(0), &Note::Request(request), Viewport { width, ..WIDE }).unwrap();
+        let line = block
+            .on_log_event(at(0), &LogEvent::Request(request), Viewport { width, ..WIDE })
+            .unwrap();
         // The screen prefixes the line with a padded timestamp of 13 columns.
         assert!(measure_text_width(&line) + 13 <= width, "{line}");
         line
@@ -135,11 +138,11 @@ fn request_line_truncates_the_path_but_not_the_failure_reason() {
 fn an_endpoint_that_is_offline_counts_down_to_the_next_attempt() {
     let shops = shops(1);
     let mut block = Block::new(shops.clone(), None);
-    let note = offline(&shops[0], "192.0.2.7:8002", 3);
-    block.note(at(0), &online(&shops[0]), WIDE);
-    assert!(block.note(at(10), &note, WIDE).is_some());
+    let event = offline(&shops[0], "192.0.2.7:8002", 3);
+    block.on_log_event(at(0), &online(&shops[0]), WIDE);
+    assert!(block.on_log_event(at(10), &event, WIDE).is_some());
     // A second failed attempt updates the block but prints no line.
-    assert_eq!(block.note(at(10), &note, WIDE), None);
+    assert_eq!(block.on_log_event(at(10), &event, WIDE), None);
     assert!(block.counts_down());
     let status = |now| block.lines(at(now), WIDE)[1].clone();
     assert_eq!(status(11), "  Status     offline  next attempt in 3 s");
@@ -154,7 +157,7 @@ fn shared_offline_reason_is_shown_once_and_long_names_are_truncated() {
     let all = ["a:1", "b:1"].map(|service| listed(&"x".repeat(100), service));
     let mut block = Block::new(all.to_vec(), None);
     for one in &all {
-        block.note(at(0), &offline(one, "10.0.0.1:8002", 1), WIDE);
+        block.on_log_event(at(0), &offline(one, "10.0.0.1:8002", 1), WIDE);
     }
     let cut = format!("{}…", "x".repeat(24));
     let expected = [
@@ -170,13 +173,13 @@ fn shared_offline_reason_is_shown_once_and_long_names_are_truncated() {
 fn two_services_of_one_endpoint_have_a_row_each() {
     let [first, second] = [SERVICE, "localhost:3001"].map(|service| listed("shop", service));
     let mut block = Block::new(vec![first, second.clone()], None);
-    assert_eq!(block.note(at(0), &online(&second), WIDE), None);
+    assert_eq!(block.on_log_event(at(0), &online(&second), WIDE), None);
     let expected = [
         "  shop  ->  http://localhost:3000   connecting",
         "  shop  ->  http://localhost:3001   online   node pico-1\\u001b[2J   rtt 12 ms",
     ];
     assert_eq!(block.lines(at(0), WIDE)[..2], expected);
-    let line = block.note(at(1), &offline(&second, "10.0.0.1:8002", 1), WIDE).unwrap();
+    let line = block.on_log_event(at(1), &offline(&second, "10.0.0.1:8002", 1), WIDE).unwrap();
     let expected = "Status     shop -> localhost:3001 offline  10.0.0.1:8002: ";
     assert!(line.starts_with(expected), "{line}");
 }
@@ -186,7 +189,7 @@ fn long_endpoint_list_shows_unhealthy_endpoints_first() {
     let shops = shops(100);
     let mut block = Block::new(shops.clone(), None);
     for shop in &shops[..99] {
-        block.note(at(0), &online(shop), WIDE);
+        block.on_log_event(at(0), &online(shop), WIDE);
     }
     let lines = block.lines(at(0), WIDE);
     assert_eq!(lines.len(), 14);
@@ -200,7 +203,7 @@ fn status_block_fits_the_terminal_height_and_width() {
         let shops = shops(count);
         let mut block = Block::new(shops.clone(), Some("http://localhost:8001/".into()));
         for (number, shop) in shops.iter().enumerate() {
-            block.note(at(0), &offline(shop, &format!("10.0.0.{number}:8002"), 1), WIDE);
+            block.on_log_event(at(0), &offline(shop, &format!("10.0.0.{number}:8002"), 1), WIDE);
         }
         for height in 2..30 {
             let lines = block.lines(at(0), Viewport { width: 30, height, colour: true });
@@ -218,7 +221,7 @@ fn status_block_fits_the_terminal_height_and_width() {
 fn offline_reason_wraps_on_a_narrow_terminal() {
     let shops = shops(1);
     let mut block = Block::new(shops.clone(), None);
-    block.note(at(0), &offline(&shops[0], "tunnel.example.com:8002", 9), WIDE);
+    block.on_log_event(at(0), &offline(&shops[0], "tunnel.example.com:8002", 9), WIDE);
     let lines = block.lines(at(0), Viewport { width: 44, ..WIDE });
     let reason = ["  Reason     tunnel.example.com:8002: the", "             connection was lost"];
     assert!(lines.windows(2).any(|two| two == reason), "{lines:?}");

@@ -10,10 +10,12 @@ use crate::basics::reason::Reason;
 use crate::protocols::http1::Defect;
 use crate::routing::Place;
 
+#[doc(hidden)]
+pub use crate::compat::aliases::{Distrust, Gone, Missing, Note, Why};
+
 /// An event that is reported to an operator or user, such as a completed request or a lost tunnel.
-#[doc(alias = "Event", alias = "LogEvent")]
 #[derive(Clone, PartialEq, Debug)]
-pub enum Note {
+pub enum LogEvent {
     /// A request completed or failed.
     Request(Request),
     /// An agent registered a tunnel for an endpoint with this node.
@@ -112,7 +114,7 @@ pub enum Note {
         /// server's name followed by the proxy's address.
         server: String,
         /// The cause of the failure.
-        why: Why,
+        why: DisconnectReason,
         /// The delay before the next connection attempt.
         retry: Duration,
     },
@@ -142,7 +144,7 @@ pub enum Note {
         /// server's name followed by the proxy's address.
         server: String,
         /// The cause of the failure.
-        why: Why,
+        why: DisconnectReason,
         /// The delay before the next connection attempt.
         retry: Duration,
     },
@@ -213,14 +215,14 @@ pub enum Note {
         /// The other node's name.
         node: String,
         /// Whether the node failed, left or restarted.
-        why: Gone,
+        why: Departure,
     },
     /// The node has seed addresses but has found no other node. Reported repeatedly, once per seed.
     Alone {
         /// The seed address, as configured.
         seed: String,
         /// Why no node was found at the seed address.
-        why: Missing,
+        why: JoinError,
     },
     /// The node failed to join a cluster in time and is exiting, as configured.
     #[doc(alias = "JoinFailed")]
@@ -239,7 +241,7 @@ pub enum Note {
         node: String,
         /// Why the link failed or could not be established, or `None` if either node closed it
         /// deliberately.
-        why: Option<Why>,
+        why: Option<DisconnectReason>,
     },
     /// The node joined its cluster, or stopped waiting to join.
     Joined {
@@ -267,7 +269,7 @@ pub enum Note {
         /// The peer's address, which may be spoofed.
         peer: SocketAddr,
         /// How the authentication failed.
-        why: Distrust,
+        why: HandshakeError,
         /// The number of cluster key authentication failures, from any peer, that were not logged
         /// since the last report.
         suppressed: u64,
@@ -297,9 +299,8 @@ pub enum Note {
 }
 
 /// Why a node is no longer a member of the cluster.
-#[doc(alias = "Departure")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Gone {
+pub enum Departure {
     /// The failure detector declared the node dead.
     Dead,
     /// The node announced that it was leaving.
@@ -309,9 +310,8 @@ pub enum Gone {
 }
 
 /// Why no other node was found at a seed address.
-#[doc(alias = "JoinError")]
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Missing {
+pub enum JoinError {
     /// The DNS lookup failed.
     #[error("DNS lookup failed: {0}")]
     Name(Fault),
@@ -340,9 +340,8 @@ fn hint(fault: Fault) -> &'static str {
 }
 
 /// A handshake or decryption error, which usually shows that a peer does not have the cluster keys.
-#[doc(alias = "HandshakeError")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Distrust {
+pub enum HandshakeError {
     /// A datagram failed to decrypt.
     #[error("cannot decrypt the peer's datagram; check that cluster.keys and cluster.name match")]
     Datagram,
@@ -375,9 +374,8 @@ pub enum Distrust {
 }
 
 /// The cause of a tunnel or link failure.
-#[doc(alias = "DisconnectReason")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Why {
+pub enum DisconnectReason {
     /// An I/O error occurred on the socket.
     Fault(Fault),
     /// The protocol closed the connection for this reason.
