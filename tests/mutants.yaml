@@ -489,8 +489,8 @@
   killed-by: { tests: [server::calls] }
 - name: an-upstream-that-was-removed-remains
   file: core/src/routing/routes.rs
-  find: held.place != place
-  replace: held.place != place || weight.is_none()
+  find: held.place != target
+  replace: held.place != target || weight.is_none()
   killed-by: { tests: [laws::data_structures] }
 - name: the-last-label-names-the-endpoint
   file: core/src/routing/endpoint.rs
@@ -568,8 +568,8 @@
   killed-by: { tests: [server::calls] }
 - name: credit-is-not-forwarded-to-the-callee
   file: core/src/proxy/call/mod.rs
-  find: out.push_back(Action::ToCallee(place, StreamEvent::Credit(count)));
-  replace: let _ = (place, count);
+  find: out.push_back(Action::ToCallee(target, StreamEvent::Credit(count)));
+  replace: let _ = (target, count);
   killed-by: { tests: [server::calls] }
 - name: drain-ignores-its-delay
   file: core/src/server/worker/drain.rs
@@ -1224,15 +1224,15 @@
   killed-by: { simulator: swarm --seeds 0..20 --faults off }
 - name: unreachable-service-is-not-avoided
   file: core/src/routing/choose.rs
-  find: self.avoided.push_back((now + AVOIDED_FOR, place));
+  find: self.avoided.push_back((now + AVOIDED_FOR, target));
   replace: let _ = now;
   killed-by: { tests: [server::health] }
 
 # Shortcuts
 - name: shortcut-calls-do-not-count-as-load-of-the-holder
   file: core/src/server/worker/calls.rs
-  find: self.loads.begin_for(place, holder);
-  replace: self.loads.begin(place);
+  find: self.loads.begin_for(target, holder);
+  replace: self.loads.begin(target);
   killed-by: { tests: [server::shortcuts] }
 - name: agent-without-a-shortcut-gets-no-calls
   file: core/src/routing/shortcuts.rs
@@ -1241,8 +1241,8 @@
   killed-by: { tests: [server::shortcuts] }
 - name: the-link-to-a-silent-agent-is-not-avoided
   file: core/src/server/worker/shortcuts.rs
-  find: is_doubted(*place) || !self.is_healthy(*place)
-  replace: "!self.is_healthy(*place)"
+  find: is_doubted(*target) || !self.is_healthy(*target)
+  replace: "!self.is_healthy(*target)"
   killed-by: { tests: [server::shortcuts] }
 - name: call-refused-by-a-shortcut-avoids-the-link
   file: core/src/proxy/call/retry.rs
@@ -1266,7 +1266,7 @@
   killed-by: { tests: [server::shortcuts] }
 - name: call-lost-on-a-shortcut-is-retried-on-the-dead-holder
   file: core/src/server/worker/shortcuts.rs
-  find: (better || !self.is_healthy(place))
+  find: (better || !self.is_healthy(target))
   replace: better
   killed-by: { tests: [server::shortcuts] }
 
@@ -1554,8 +1554,8 @@
   killed-by: { tests: [server::credentials] }
 - name: tenant-limit-ignores-handshakes
   file: core/src/server/node/quotas.rs
-  find: "tenants.reserve(key, place_of(who));"
-  replace: "tenants.reserve(key, place_of(who)); tenants.release(place_of(who));"
+  find: tenants.reserve(key, target_of(who));
+  replace: tenants.reserve(key, target_of(who)); tenants.release(target_of(who));
   killed-by: { tests: [server::credentials] }
 
 # Clocks and problems

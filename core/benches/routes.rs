@@ -5,7 +5,7 @@
 
 use divan::{Bencher, black_box};
 use pico_core::id::InstanceId;
-use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
+use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
 
 fn main() {
     divan::main();
@@ -55,8 +55,8 @@ fn routes(endpoints: u32) -> Routes {
 }
 
 fn put(at: u32, weight: u32) -> Change {
-    let place = Place::Node(InstanceId(u64::from(at % 8) + 1));
-    Change::Put(endpoint(at), Upstream { place, weight })
+    let target = Target::Node(InstanceId(u64::from(at % 8) + 1));
+    Change::Put(endpoint(at), Upstream { place: target, weight })
 }
 
 fn endpoint(at: u32) -> EndpointId {

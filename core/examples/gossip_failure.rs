@@ -3,7 +3,7 @@
 
 use pico_core::gossip::{self, Action, Input, Key, NodeId, Op, Ring, Settings, State};
 use pico_core::id::{AskId, InstanceId};
-use pico_core::routing::{Place, RouteChange, RouteKey, Routes, Upstream};
+use pico_core::routing::{RouteChange, RouteKey, Routes, Target, Upstream};
 use pico_core::{Instant, Machine as _, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
@@ -32,7 +32,7 @@ fn main() {
     let instance = crashed.gossip.me().boot;
     // Until the other nodes detect the failure, they still have the route.
     for node in network.nodes.values() {
-        let expected = Upstream { place: Place::Node(instance), weight: 2 };
+        let expected = Upstream { place: Target::Node(instance), weight: 2 };
         assert_eq!(node.routes.upstreams(&shop), [expected]);
     }
 
@@ -164,7 +164,7 @@ impl Network {
 /// Converts a change to the endpoints of a member into a change to the routing table.
 fn route_change(instance: InstanceId, op: Op) -> RouteChange {
     let key = RouteKey::decode(op.endpoint);
-    let target = Place::Node(instance);
+    let target = Target::Node(instance);
     match op.weight {
         0 => RouteChange::remove(key, target),
         weight => RouteChange::insert(key, target, weight.into()),

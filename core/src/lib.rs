@@ -292,7 +292,7 @@
 //! 1. A worker on the entry node parses the client's request and determines its endpoint. One
 //!    request and its response are a *call*.
 //! 2. The worker looks up the endpoint's upstreams and chooses a target
-//!    ([`routing::Place`]): either a local tunnel, or a link to another node that owns a tunnel.
+//!    ([`routing::Target`]): either a local tunnel, or a link to another node that owns a tunnel.
 //! 3. The call travels as stream events ([`rpc::StreamEvent`]): headers, data, trailers, credit and
 //!    resets. They are passed in memory within a worker, as messages between workers, and as frames
 //!    on links and tunnels.

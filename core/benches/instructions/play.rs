@@ -19,7 +19,7 @@ use pico_core::internal::Principal;
 use pico_core::internal::server::{RateReceipt, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{Message, NodeConfig, Worker};
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Place, Routes, Upstream};
+use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Routes, Target, Upstream};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Seed, Wall};
 use std::collections::HashMap;
@@ -313,8 +313,8 @@ impl Setup {
         let Change::Put(endpoint, upstream) = change else { panic!("unexpected route removal") };
         let last = self.nodes.len() - 1;
         for (at, (node, routes)) in self.nodes.iter_mut().zip(&mut self.routes).enumerate() {
-            let place = if at == last { upstream.place } else { Place::Node(instance_id(last)) };
-            routes.apply(&Change::Put(endpoint.clone(), Upstream { place, ..*upstream }));
+            let target = if at == last { upstream.place } else { Target::Node(instance_id(last)) };
+            routes.apply(&Change::Put(endpoint.clone(), Upstream { place: target, ..*upstream }));
             let peers = if at == last { Arc::default() } else { Arc::clone(&self.peers) };
             let letters = [
                 Message::Worker(ToWorker::Peers(peers)),
@@ -330,7 +330,7 @@ fn routes(scale: &Scale) -> Routes {
     let mut routes = Routes::new();
     for at in 0..scale.endpoints {
         let upstream =
-            Upstream { place: Place::Node(instance_id(9 + at % scale.nodes.max(1))), weight: 1 };
+            Upstream { place: Target::Node(instance_id(9 + at % scale.nodes.max(1))), weight: 1 };
         routes.apply(&Change::Put(
             format!("other-{at}").parse().expect("valid endpoint name"),
             upstream,

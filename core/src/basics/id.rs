@@ -101,16 +101,16 @@ impl<T> ConnMap<T> {
         if list.len() <= slot {
             list.resize_with(slot + 1, || None);
         }
-        let place = list.get_mut(slot).expect("the list was resized to include this slot");
-        assert!(place.is_none(), "the slot of {id:?} is already in use");
-        *place = Some((id, value));
+        let entry = list.get_mut(slot).expect("the list was resized to include this slot");
+        assert!(entry.is_none(), "the slot of {id:?} is already in use");
+        *entry = Some((id, value));
         self.len += 1;
     }
 
     /// Removes and returns the value for `id`.
     pub fn remove(&mut self, id: ConnId) -> Option<T> {
-        let place = self.list_mut(id.side).get_mut(index(id.slot))?;
-        let taken = place.take_if(|(held, _)| *held == id)?;
+        let entry = self.list_mut(id.side).get_mut(index(id.slot))?;
+        let taken = entry.take_if(|(held, _)| *held == id)?;
         self.len -= 1;
         Some(taken.1)
     }

@@ -10,7 +10,9 @@ pub use crate::interface::log_event::JoinError as Missing;
 pub use crate::interface::log_event::LogEvent as Note;
 pub use crate::protocols::rpc::StreamEvent as Word;
 pub use crate::protocols::tunnel::HandshakeEvent as Shaken;
+pub use crate::routing::FailedAttempt as Tried;
 pub use crate::routing::PeerHealth as Standing;
+pub use crate::routing::Target as Place;
 
 /// The former name of [`crate::host::Interest`].
 #[deprecated(note = "renamed to `Interest`")]

@@ -10,7 +10,7 @@ use crate::basics::reason::Reason;
 use crate::interface::host::{Address, Port};
 use crate::protocols::head::RequestHead;
 use crate::protocols::rpc::StreamEvent;
-use crate::routing::{Change, EndpointId, Peers, Place, RouteKey, Routes, Tried};
+use crate::routing::{Change, EndpointId, FailedAttempt, Peers, RouteKey, Routes, Target};
 use crate::server::message::{self, CallId, Message, ToNode, ToVerifier, ToWorker};
 use crate::server::snapshot::Snapshot;
 use crate::server::status::{Inquiry, Part};
@@ -64,7 +64,7 @@ pub enum Letter {
         /// The endpoint that the shortcut serves.
         endpoint: EndpointId,
         /// The tunnel that is used as a shortcut.
-        place: Place,
+        place: Target,
         /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
         holder: Option<InstanceId>,
     },
@@ -72,7 +72,7 @@ pub enum Letter {
     /// entry node), or to withdraw the offer.
     OfferShortcut {
         /// The agent's tunnel.
-        tunnel: Place,
+        tunnel: Target,
         /// The entry node to which the agent should open a direct tunnel.
         first: InstanceId,
         /// `true` to ask the agent to open the direct tunnel (shortcut), `false` to withdraw that
@@ -147,13 +147,13 @@ pub enum Letter {
     /// This tunnel may be dead: ping it, and avoid it until it responds. The control plane sends
     /// this message to all workers. A worker sends it to the control plane if one of its own
     /// tunnels stops responding.
-    Suspect(Place),
+    Suspect(Target),
     /// Worker to control plane, then to all workers: this tunnel was suspected of being dead, and
     /// has now responded or closed.
-    Trust(Place),
+    Trust(Target),
     /// Worker to control plane, then to all workers: large bodies congest this target, so prefer
     /// other targets.
-    Busy(Place),
+    Busy(Target),
     /// Control plane to worker: ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
     /// Worker to control plane, then to the other workers: an operator's status query.
@@ -190,7 +190,7 @@ pub struct PendingCall {
     /// The endpoint that the call is for.
     pub endpoint: EndpointId,
     /// The target at which the previous attempt failed, if this is a retry.
-    pub tried: Option<Tried>,
+    pub tried: Option<FailedAttempt>,
     /// The request head.
     pub head: RequestHead,
     /// Whether the request has no body.
@@ -293,7 +293,7 @@ conversions! {
     Address::Node => Node(ToNode) {
         [Seek = FindUpstream (a)]
         [Changed = Changed (a)]
-        [Shortcut = Shortcut { endpoint, place, holder }]
+        [Shortcut = Shortcut { endpoint, target: place, holder }]
         [LinkLost = LinkLost (a)]
         [Suspect = Suspect (a)]
         [Trust = Trust (a)]

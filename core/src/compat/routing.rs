@@ -1,7 +1,7 @@
 //! The released interface of the routing table, in which an [`EndpointId`] is an encoded routing key.
 
 use crate::routing::routes::Route;
-use crate::routing::{EndpointId, Place, Protocol, RouteChange, RouteKey, Routes, Upstream};
+use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, Target, Upstream};
 
 /// A change to the routing table. Superseded by [`RouteChange`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -9,26 +9,26 @@ pub enum Change {
     /// Adds an upstream to an endpoint, or updates the upstream with the same target.
     Put(EndpointId, Upstream),
     /// Removes the upstream with this target from an endpoint.
-    Remove(EndpointId, Place),
+    Remove(EndpointId, Target),
 }
 
 #[doc(hidden)]
 impl From<Change> for RouteChange {
     fn from(change: Change) -> Self {
-        let (key, place, weight) = match change {
-            Change::Put(key, Upstream { place, weight }) => (key, place, Some(weight)),
-            Change::Remove(key, place) => (key, place, None),
+        let (key, target, weight) = match change {
+            Change::Put(key, Upstream { place: target, weight }) => (key, target, Some(weight)),
+            Change::Remove(key, target) => (key, target, None),
         };
-        Self { key: RouteKey::decode(key), place, weight }
+        Self { key: RouteKey::decode(key), target, weight }
     }
 }
 
 #[doc(hidden)]
 impl From<RouteChange> for Change {
-    fn from(RouteChange { key, place, weight }: RouteChange) -> Self {
+    fn from(RouteChange { key, target, weight }: RouteChange) -> Self {
         let key = key.encode().into_owned();
-        let Some(weight) = weight else { return Self::Remove(key, place) };
-        Self::Put(key, Upstream { place, weight })
+        let Some(weight) = weight else { return Self::Remove(key, target) };
+        Self::Put(key, Upstream { place: target, weight })
     }
 }
 

@@ -8,7 +8,7 @@ use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::http1::Defect;
-use crate::routing::Place;
+use crate::routing::Target;
 
 #[doc(hidden)]
 pub use crate::compat::aliases::{Distrust, Gone, Missing, Note, Why};
@@ -418,7 +418,7 @@ pub struct Request {
     pub took: Duration,
     /// Where the last attempt sent the request: to a tunnel on this node, or to another node.
     /// Always `None` on an agent.
-    pub upstream: Option<Place>,
+    pub upstream: Option<Target>,
     /// The name of the node to which the request was forwarded, if it was forwarded and that node
     /// is still known.
     pub node: Option<String>,

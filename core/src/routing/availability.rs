@@ -4,7 +4,7 @@
 //! (`spec/routing.md`).
 
 use super::key::{RouteKey, ShortKey};
-use super::routes::{Place, Routes, Upstream};
+use super::routes::{Routes, Target, Upstream};
 use crate::basics::shared_map::SharedMap;
 use crate::basics::sorted_map::SortedMap;
 
@@ -34,13 +34,13 @@ impl AgentState {
 
 /// The number of available tunnels behind each target that has unavailable ones.
 pub(super) type Availability = SharedMap<Targets>;
-type Targets = SortedMap<Place, u32>;
+type Targets = SortedMap<Target, u32>;
 
 impl Routes {
-    /// Records how many of the tunnels behind `place` are available. `None` means all of them.
-    pub(crate) fn set_available(&mut self, key: &ShortKey, place: Place, count: Option<u32>) {
+    /// Records how many of the tunnels behind `target` are available. `None` means all of them.
+    pub(crate) fn set_available(&mut self, key: &ShortKey, target: Target, count: Option<u32>) {
         let mut targets = self.availability.get(key.0.as_str()).cloned().unwrap_or_default();
-        targets.set(place, count);
+        targets.set(target, count);
         self.availability.set(key.0.as_str(), Some(targets).filter(|all| !all.is_empty()));
     }
 
@@ -69,9 +69,9 @@ impl Available<'_> {
         count.map_or(upstream.weight, |count| upstream.weight.min(*count))
     }
 
-    /// Returns `true` if at least one tunnel behind `place` is available.
-    pub(crate) fn includes(self, place: Place) -> bool {
-        self.tunnels(Upstream { place, weight: 1 }) > 0
+    /// Returns `true` if at least one tunnel behind `target` is available.
+    pub(crate) fn includes(self, target: Target) -> bool {
+        self.tunnels(Upstream { place: target, weight: 1 }) > 0
     }
 }
 
@@ -82,15 +82,15 @@ mod tests {
 
     #[test]
     fn endpoint_ids_of_any_length_have_their_own_availability() {
-        let place = Place::Node(InstanceId(1));
+        let target = Target::Node(InstanceId(1));
         for length in [1, 123, 124, 125, 128] {
             let [this, other]: [RouteKey; 2] =
                 ["a", "b"].map(|last| ("x".repeat(length - 1) + last).parse().unwrap());
             let (key, mut routes) = (ShortKey::of(&this), Routes::new());
-            routes.set_available(&key, place, Some(0));
-            assert!(!routes.availability(&this).includes(place));
-            assert!(routes.availability(&other).includes(place));
-            routes.set_available(&key, place, None);
+            routes.set_available(&key, target, Some(0));
+            assert!(!routes.availability(&this).includes(target));
+            assert!(routes.availability(&other).includes(target));
+            routes.set_available(&key, target, None);
             assert_eq!(routes, Routes::new());
         }
     }

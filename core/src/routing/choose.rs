@@ -1,7 +1,7 @@
 //! Load balancing: chooses one of an endpoint's upstreams for each call.
 
 use super::peers::PeerHealth;
-use super::routes::{Place, Upstream};
+use super::routes::{Target, Upstream};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, fnv1a};
@@ -16,16 +16,16 @@ use crate::basics::time::Instant;
 #[derive(Clone, Default, Debug)]
 pub struct Loads {
     /// The number of calls in flight to each target, and the node for which it substitutes, if any.
-    calls: SortedMap<Place, (u32, Option<InstanceId>)>,
+    calls: SortedMap<Target, (u32, Option<InstanceId>)>,
     /// For each other node, the calls in flight on its substitutes, which count toward its load.
-    substituted: SortedMap<Place, u32>,
+    substituted: SortedMap<Target, u32>,
     /// Targets that are congested by large bodies, each with the time at which that mark expires.
-    busy: VecDeque<(Instant, Place)>,
+    busy: VecDeque<(Instant, Target)>,
     /// Tunnels that are suspected of being dead.
-    suspected: SortedSet<Place>,
+    suspected: SortedSet<Target>,
     /// Tunnels whose agents could not reach their service, each with the time until which it is
     /// avoided.
-    avoided: VecDeque<(Instant, Place)>,
+    avoided: VecDeque<(Instant, Target)>,
 }
 
 impl Loads {
@@ -43,22 +43,22 @@ impl Loads {
     /// Marks a local tunnel as possibly dead, for example because a ping is overdue. Until you call
     /// [`trust`](Self::trust), the tunnel is chosen only if no upstream is healthy. Marking another
     /// node has no effect.
-    pub fn suspect(&mut self, place: Place) {
-        self.suspected.insert(place);
+    pub fn suspect(&mut self, target: Target) {
+        self.suspected.insert(target);
     }
 
     /// Removes the "possibly dead" mark from a tunnel that has responded or closed.
-    pub fn trust(&mut self, place: Place) {
-        self.suspected.remove(&place);
+    pub fn trust(&mut self, target: Target) {
+        self.suspected.remove(&target);
     }
 
     /// Briefly avoids a local tunnel whose agent could not reach its service.
-    pub(crate) fn avoid(&mut self, now: Instant, place: Place) {
-        if !place.is_remote() && !self.is_degraded(place) {
+    pub(crate) fn avoid(&mut self, now: Instant, target: Target) {
+        if !target.is_remote() && !self.is_degraded(target) {
             // Bound the list: lookups are linear, and avoiding this many tunnels at once does not
             // help.
             self.avoided.truncate(AVOIDED_MAX - 1);
-            self.avoided.push_back((now + AVOIDED_FOR, place));
+            self.avoided.push_back((now + AVOIDED_FOR, target));
         }
     }
 
@@ -71,30 +71,30 @@ impl Loads {
 
     /// Returns `true` if other targets are preferred to this tunnel, because it may be dead or its
     /// agent recently failed to reach the service.
-    pub(crate) fn is_degraded(&self, place: Place) -> bool {
-        self.suspected.contains(&place) || self.avoided.iter().any(|(_, other)| *other == place)
+    pub(crate) fn is_degraded(&self, target: Target) -> bool {
+        self.suspected.contains(&target) || self.avoided.iter().any(|(_, other)| *other == target)
     }
 
-    /// Increments the number of calls in flight to the target `place`.
-    pub fn begin(&mut self, place: Place) {
-        self.begin_for(place, None);
+    /// Increments the number of calls in flight to `target`.
+    pub fn begin(&mut self, target: Target) {
+        self.begin_for(target, None);
     }
 
-    /// Increments the number of calls in flight to the target `place`. If the target substitutes
+    /// Increments the number of calls in flight to `target`. If the target substitutes
     /// for the node `holder`, the call also counts toward that node's load.
-    pub(crate) fn begin_for(&mut self, place: Place, holder: Option<InstanceId>) {
-        let (calls, holder) = self.calls.entry(place).or_insert((0, holder));
+    pub(crate) fn begin_for(&mut self, target: Target, holder: Option<InstanceId>) {
+        let (calls, holder) = self.calls.entry(target).or_insert((0, holder));
         *calls = calls.saturating_add(1);
         if let Some(holder) = *holder {
-            let calls = self.substituted.entry(Place::Node(holder)).or_default();
+            let calls = self.substituted.entry(Target::Node(holder)).or_default();
             *calls = calls.saturating_add(1);
         }
     }
 
-    /// Decrements the number of calls in flight to the target `place`.
-    pub fn end(&mut self, place: Place) {
-        if let Some((calls, holder)) = self.calls.get_mut(&place) {
-            if let Some(holder) = holder.map(Place::Node) {
+    /// Decrements the number of calls in flight to `target`.
+    pub fn end(&mut self, target: Target) {
+        if let Some((calls, holder)) = self.calls.get_mut(&target) {
+            if let Some(holder) = holder.map(Target::Node) {
                 match self.substituted.get_mut(&holder) {
                     Some(calls) if *calls > 1 => *calls -= 1,
                     Some(_) | None => _ = self.substituted.remove(&holder),
@@ -102,41 +102,41 @@ impl Loads {
             }
             *calls = calls.saturating_sub(1);
             if *calls == 0 {
-                self.calls.remove(&place);
+                self.calls.remove(&target);
             }
         }
     }
 
-    /// Marks the target `place` as busy with a large body, which delays other calls. Returns `true`
+    /// Marks `target` as busy with a large body, which delays other calls. Returns `true`
     /// if the mark is new or renewed and should be shared with the other workers.
-    pub(crate) fn busy(&mut self, now: Instant, place: Place) -> bool {
+    pub(crate) fn busy(&mut self, now: Instant, target: Target) -> bool {
         let known =
-            self.busy.iter().any(|(until, other)| *other == place && *until > now + BUSY / 2);
-        self.busy.retain(|(until, other)| *until > now && (known || *other != place));
+            self.busy.iter().any(|(until, other)| *other == target && *until > now + BUSY / 2);
+        self.busy.retain(|(until, other)| *until > now && (known || *other != target));
         if known || self.busy.len() >= AVOIDED_MAX {
             return false;
         }
-        self.busy.push_back((now + BUSY, place));
+        self.busy.push_back((now + BUSY, target));
         true
     }
 
-    /// Returns the load of the target `place` if it received one more call. The load is the number
+    /// Returns the load of `target` if it received one more call. The load is the number
     /// of calls in flight, plus a penalty if large bodies congest the target.
-    pub(super) fn work(&self, place: Place) -> u64 {
-        let substituted = self.substituted.get(&place).copied().unwrap_or(0);
-        let busy = if self.is_busy(place) { BUSY_CALLS } else { 0 };
-        u64::from(self.get(place)) + u64::from(substituted) + busy + 1
+    pub(super) fn work(&self, target: Target) -> u64 {
+        let substituted = self.substituted.get(&target).copied().unwrap_or(0);
+        let busy = if self.is_busy(target) { BUSY_CALLS } else { 0 };
+        u64::from(self.get(target)) + u64::from(substituted) + busy + 1
     }
 
-    /// Returns `true` if the target `place` has recently carried large bodies, which delay other
+    /// Returns `true` if `target` has recently carried large bodies, which delay other
     /// calls.
-    pub(super) fn is_busy(&self, place: Place) -> bool {
-        self.busy.iter().any(|(_, other)| *other == place)
+    pub(super) fn is_busy(&self, target: Target) -> bool {
+        self.busy.iter().any(|(_, other)| *other == target)
     }
 
-    /// Returns the number of calls in flight to `place`.
-    pub fn get(&self, place: Place) -> u32 {
-        self.calls.get(&place).map_or(0, |(calls, _)| *calls)
+    /// Returns the number of calls in flight to `target`.
+    pub fn get(&self, target: Target) -> u32 {
+        self.calls.get(&target).map_or(0, |(calls, _)| *calls)
     }
 
     /// Returns the total number of calls in flight.
@@ -148,19 +148,18 @@ impl Loads {
     /// Returns the number of calls in flight to local tunnels and to other nodes, in that order.
     pub fn totals(&self) -> (u64, u64) {
         let (mut tunnels, mut nodes) = (0, 0);
-        for (place, (calls, _)) in &self.calls {
-            *if place.is_remote() { &mut nodes } else { &mut tunnels } += u64::from(*calls);
+        for (target, (calls, _)) in &self.calls {
+            *if target.is_remote() { &mut nodes } else { &mut tunnels } += u64::from(*calls);
         }
         (tunnels, nodes)
     }
 }
 
 /// A failed attempt of a call, which [`choose`] takes into account for the retry.
-#[doc(alias = "FailedAttempt")]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Tried {
+pub struct FailedAttempt {
     /// The target of the attempt.
-    pub place: Place,
+    pub place: Target,
     /// How the attempt failed.
     pub failure: Failure,
 }
@@ -176,7 +175,7 @@ pub enum Failure {
     Lost,
 }
 
-impl Tried {
+impl FailedAttempt {
     /// Returns `true` if the target that just failed is still a better choice for the retry than an
     /// unhealthy target. This applies to a remote node with several upstreams, because only one of
     /// them failed.
@@ -213,13 +212,13 @@ pub fn choose(
     upstreams: &[Upstream],
     loads: &Loads,
     standing: impl Fn(InstanceId) -> Option<PeerHealth>,
-    tried: Option<Tried>,
+    tried: Option<FailedAttempt>,
     dice: &mut Dice,
 ) -> Option<Upstream> {
     let health = |u: &Upstream| match u.place {
-        Place::Tunnel { .. } if loads.is_degraded(u.place) => Some(PeerHealth::Suspect),
-        Place::Tunnel { .. } => Some(PeerHealth::Alive),
-        Place::Node(instance) => standing(instance),
+        Target::Tunnel { .. } if loads.is_degraded(u.place) => Some(PeerHealth::Suspect),
+        Target::Tunnel { .. } => Some(PeerHealth::Alive),
+        Target::Node(instance) => standing(instance),
     };
     if let ([only], None) = (upstreams, tried) {
         return health(only).map(|_| *only);
@@ -231,20 +230,21 @@ pub fn choose(
             fits && tried.is_none_or(|tried| tried.place != u.place)
         }
     };
-    let again = |may: fn(Tried, &Upstream) -> bool| {
+    let again = |may: fn(FailedAttempt, &Upstream) -> bool| {
         let tried = tried?;
         let upstream = upstreams.iter().find(|u| u.place == tried.place)?;
         may(tried, upstream).then_some(*upstream)
     };
     let healthy = upstreams.iter().any(|u| fit(true)(&u));
-    let same = again(Tried::may_serve).filter(|u| health(u) == Some(PeerHealth::Alive) && !healthy);
+    let same = again(FailedAttempt::may_serve)
+        .filter(|u| health(u) == Some(PeerHealth::Alive) && !healthy);
     if same.is_some() {
         return same;
     }
     let mut fits = upstreams.iter().filter(fit(healthy));
     let count = fits.clone().count();
     if count == 0 {
-        return again(Tried::may_be_reached).filter(|u| health(u).is_some());
+        return again(FailedAttempt::may_be_reached).filter(|u| health(u).is_some());
     }
     if count == 1 {
         return fits.next().copied();
@@ -267,17 +267,17 @@ pub(crate) fn choose_sticky(
     upstreams: &[Upstream],
     loads: &Loads,
     standing: impl Fn(InstanceId) -> Option<PeerHealth>,
-    tried: Option<Tried>,
+    tried: Option<FailedAttempt>,
 ) -> Option<Upstream> {
     let healthy = |u: &&Upstream| match u.place {
         _ if tried.is_some_and(|tried| tried.place == u.place) => false,
-        Place::Tunnel { .. } => !loads.is_degraded(u.place),
-        Place::Node(instance) => standing(instance) == Some(PeerHealth::Alive),
+        Target::Tunnel { .. } => !loads.is_degraded(u.place),
+        Target::Node(instance) => standing(instance) == Some(PeerHealth::Alive),
     };
     let rank = |u: &&Upstream| {
         let (kind, number) = match u.place {
-            Place::Tunnel { worker, conn } => (u64::from(worker.0) + 1, conn.number()),
-            Place::Node(instance) => (0, instance.0),
+            Target::Tunnel { worker, conn } => (u64::from(worker.0) + 1, conn.number()),
+            Target::Node(instance) => (0, instance.0),
         };
         fnv1a(&[&kind.to_le_bytes()[..], &number.to_le_bytes(), client].concat())
     };
@@ -311,7 +311,8 @@ mod tests {
 
     #[test]
     fn sticky_routing_survives_membership_changes_and_avoids_suspect_targets() {
-        let node = |instance: u64| Upstream { place: Place::Node(InstanceId(instance)), weight: 1 };
+        let node =
+            |instance: u64| Upstream { place: Target::Node(InstanceId(instance)), weight: 1 };
         let alive = |_| Some(PeerHealth::Alive);
         let mut loads = Loads::new();
         let all: Vec<_> = (1..=9).map(node).collect();
@@ -321,21 +322,25 @@ mod tests {
             let pick = |some: &[Upstream], loads: &Loads| {
                 choose_sticky(&name, some, loads, alive, None).map(|upstream| upstream.place)
             };
-            let place = pick(&all, &loads).unwrap();
-            let Place::Node(instance) = place else { panic!("{place:?}") };
+            let target = pick(&all, &loads).unwrap();
+            let Target::Node(instance) = target else { panic!("{target:?}") };
             counts[usize::try_from(instance.0).unwrap()] += 1;
-            let fewer: Vec<_> =
-                all.iter().rev().filter(|u| u.place == place || client % 2 == 0).copied().collect();
-            assert_eq!(pick(&fewer, &loads), Some(place));
+            let fewer: Vec<_> = all
+                .iter()
+                .rev()
+                .filter(|u| u.place == target || client % 2 == 0)
+                .copied()
+                .collect();
+            assert_eq!(pick(&fewer, &loads), Some(target));
         }
         assert!(counts[1..].iter().all(|count| (50..200).contains(count)), "{counts:?}");
         let tunnel =
-            Place::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
+            Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
         let both = [Upstream { place: tunnel, weight: 1 }, node(1)];
         loads.suspect(tunnel);
         for client in 0..50_u64 {
             let found = choose_sticky(&client.to_le_bytes(), &both, &loads, alive, None);
-            assert_eq!(found.map(|upstream| upstream.place), Some(Place::Node(InstanceId(1))));
+            assert_eq!(found.map(|upstream| upstream.place), Some(Target::Node(InstanceId(1))));
         }
     }
 }

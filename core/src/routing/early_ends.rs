@@ -7,7 +7,7 @@
 
 use super::key::RouteKey;
 use super::outliers::Rank;
-use super::routes::{Place, Upstream};
+use super::routes::{Target, Upstream};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use core::time::Duration;
@@ -24,7 +24,7 @@ pub(crate) struct EarlyEnds {
 /// The streaks of one endpoint, of which there is at least one.
 #[derive(Default, Debug)]
 struct Streaks {
-    targets: SortedMap<Place, Streak>,
+    targets: SortedMap<Target, Streak>,
     /// The total weight of the endpoint's targets at the latest review.
     weight: u32,
     /// Whether any of the endpoint's services has sent data on a TCP connection.
@@ -54,8 +54,8 @@ impl EarlyEnds {
         now: Instant,
         endpoint: &RouteKey,
         group: &[Upstream],
-        is_usable: impl Fn(Place) -> bool,
-        ranks: &mut SortedMap<Place, Rank>,
+        is_usable: impl Fn(Target) -> bool,
+        ranks: &mut SortedMap<Target, Rank>,
     ) {
         let Some(Streaks { targets, weight, .. }) = self.endpoints.get_mut(endpoint) else {
             return;
@@ -77,33 +77,37 @@ impl EarlyEnds {
     }
 
     /// Counts a call toward the share of its target.
-    pub(crate) fn begin(&mut self, endpoint: &RouteKey, Upstream { place, weight }: Upstream) {
+    pub(crate) fn begin(
+        &mut self,
+        endpoint: &RouteKey,
+        Upstream { place: target, weight }: Upstream,
+    ) {
         if let Some(all) = self.endpoints.get_mut(endpoint)
-            && let Some(streak) = all.targets.get_mut(&place)
+            && let Some(streak) = all.targets.get_mut(&target)
         {
             streak.lead = streak.lead.min(weight).saturating_add(all.weight);
         }
     }
 
-    /// Records that the service behind `place` has ended a call early.
-    pub(crate) fn record(&mut self, now: Instant, endpoint: &RouteKey, place: Place) {
+    /// Records that the service behind `target` has ended a call early.
+    pub(crate) fn record(&mut self, now: Instant, endpoint: &RouteKey, target: Target) {
         if self.next_sweep <= now {
             self.sweep(now);
         }
         let is_known =
-            self.endpoints.get(endpoint).is_some_and(|all| all.targets.contains_key(&place));
+            self.endpoints.get(endpoint).is_some_and(|all| all.targets.contains_key(&target));
         if is_known || self.count < STREAKS_MAX {
             self.count += usize::from(!is_known);
             let all = self.endpoints.entry(endpoint.clone()).or_default();
-            let streak = all.targets.entry(place).or_default();
+            let streak = all.targets.entry(target).or_default();
             (streak.length, streak.expires) = (streak.length.saturating_add(1), now + LIFETIME);
         }
     }
 
     /// Ends the streak of a target that has served a call normally.
-    pub(crate) fn clear(&mut self, endpoint: &RouteKey, place: Place) {
+    pub(crate) fn clear(&mut self, endpoint: &RouteKey, target: Target) {
         if let Some(all) = self.endpoints.get_mut(endpoint) {
-            self.count -= usize::from(all.targets.remove(&place).is_some());
+            self.count -= usize::from(all.targets.remove(&target).is_some());
             if all.targets.is_empty() {
                 self.endpoints.remove(endpoint);
             }

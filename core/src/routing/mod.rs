@@ -8,7 +8,8 @@
 //!    through the node's [`PublicUrl`], or as the first label. The ID and the [`Protocol`] form a
 //!    [`RouteKey`].
 //! 2. **Look up the upstreams** in the routing table, [`Routes`]. An [`Upstream`] has a weight and
-//!    a target ([`Place`]): a tunnel from an agent to this node, or another node with such tunnels.
+//!    a target ([`Target`]): a tunnel from an agent to this node, or another node with such
+//!    tunnels.
 //! 3. **Select one upstream** with [`choose()`], which prefers healthy targets with few calls in
 //!    flight ([`Loads`]).
 //!
@@ -28,21 +29,21 @@
 //!
 //! 1. Call [`choose()`]. If it returns `None`, no upstream can take the call.
 //! 2. Call [`Loads::begin`] when you send the call, and [`Loads::end`] when it completes or fails.
-//! 3. To retry, call `choose` again with the failed attempt ([`Tried`]). Gossip takes time to
-//!    spread, so expect that a node sometimes no longer serves the endpoint. You decide whether a
-//!    retry is safe, for example with [`Reset::started`](crate::rpc::Reset::started).
+//! 3. To retry, call `choose` again with the failed attempt ([`FailedAttempt`]). Gossip takes time
+//!    to spread, so expect that a node sometimes no longer serves the endpoint. You decide whether
+//!    a retry is safe, for example with [`Reset::started`](crate::rpc::Reset::started).
 //!
 //! ```
 //! use pico_core::Seed;
 //! use pico_core::id::InstanceId;
-//! use pico_core::routing::{Failure, Loads, PeerHealth, Place, Tried, choose};
+//! use pico_core::routing::{Failure, Loads, PeerHealth, Target, FailedAttempt, choose};
 //! use pico_core::routing::{Protocol, RouteChange, RouteKey, Routes};
 //!
 //! // Two other nodes each have one tunnel for the endpoint.
 //! let shop = RouteKey::new(Protocol::Http, "shop".parse()?)?;
 //! let mut routes = Routes::new();
-//! routes.update(&RouteChange::insert(shop.clone(), Place::Node(InstanceId(1)), 1));
-//! routes.update(&RouteChange::insert(shop.clone(), Place::Node(InstanceId(2)), 1));
+//! routes.update(&RouteChange::insert(shop.clone(), Target::Node(InstanceId(1)), 1));
+//! routes.update(&RouteChange::insert(shop.clone(), Target::Node(InstanceId(2)), 1));
 //!
 //! let upstreams = routes.upstreams(&shop);
 //! let health = |_instance| Some(PeerHealth::Alive);
@@ -58,7 +59,7 @@
 //!
 //! // The second call fails. Its retry avoids that node, although the node is now idle.
 //! loads.end(second.place);
-//! let failed = Tried { place: second.place, failure: Failure::Stale };
+//! let failed = FailedAttempt { place: second.place, failure: Failure::Stale };
 //! assert_eq!(choose(upstreams, &loads, health, Some(failed), &mut rng), Some(first));
 //! # Ok::<(), pico_core::Reason>(())
 //! ```
@@ -81,7 +82,7 @@ mod tenant_filter;
 
 pub(crate) use availability::AgentState;
 pub(crate) use choose::{BUSY, choose_sticky};
-pub use choose::{Failure, Loads, Tried, choose};
+pub use choose::{FailedAttempt, Failure, Loads, choose};
 pub(crate) use early_ends::EarlyEnds;
 pub use endpoint::{EndpointId, HEADER};
 #[doc(hidden)]
@@ -100,9 +101,12 @@ pub use peers::PeerHealth;
 pub use peers::{Peer, Peers};
 pub use public_url::PublicUrl;
 pub(crate) use public_url::port_url;
-pub use routes::{Place, RouteChange, Routes, Upstream};
+pub use routes::{RouteChange, Routes, Target, Upstream};
 pub(crate) use shortcuts::EXACT_WEIGHT_MAX;
 pub(crate) use tenant_filter::{PLAIN_SUFFIX, PlainNames, TenantFilter};
 
 #[doc(hidden)]
 pub use crate::compat::{aliases::Standing, routing::Change};
+
+#[doc(hidden)]
+pub use crate::compat::aliases::{Place, Tried};

@@ -7,7 +7,7 @@
 //! that occur on every copy of a service raise the threshold for all of them.
 
 use super::key::RouteKey;
-use super::routes::{Place, Upstream};
+use super::routes::{Target, Upstream};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -19,7 +19,7 @@ use crate::basics::time::Instant;
 #[derive(Default, Debug)]
 pub(crate) struct Outliers {
     /// A target has a history only after a failure, so healthy endpoints use no memory.
-    histories: SortedMap<RouteKey, SortedMap<Place, History>>,
+    histories: SortedMap<RouteKey, SortedMap<Target, History>>,
     /// The total number of histories.
     count: usize,
     /// When old histories were last removed.
@@ -67,7 +67,7 @@ pub(crate) enum Rank {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Ejection {
     pub(crate) endpoint: RouteKey,
-    pub(crate) place: Place,
+    pub(crate) target: Target,
     /// The cause if a back-off period starts, or `None` if the ejection has ended.
     pub(crate) cause: Option<EjectionCause>,
 }
@@ -134,25 +134,26 @@ impl Outliers {
         now: Instant,
         endpoint: &RouteKey,
         group: &[Upstream],
-        is_usable: impl Fn(Place) -> bool,
-        ranks: &mut SortedMap<Place, Rank>,
+        is_usable: impl Fn(Target) -> bool,
+        ranks: &mut SortedMap<Target, Rank>,
     ) {
         let Some(histories) = self.histories.get_mut(endpoint) else { return };
-        let usable = group.iter().map(|upstream| upstream.place).filter(|place| is_usable(*place));
+        let usable =
+            group.iter().map(|upstream| upstream.place).filter(|target| is_usable(*target));
         let reference = usable
-            .filter_map(|place| match histories.get(&place) {
+            .filter_map(|target| match histories.get(&target) {
                 // Old results still decide between targets that have no recent failures.
                 Some(history) => {
                     let old = (history.unreachable, history.results.count_ones());
-                    Some((history.failures_as_reference(now)?, old, place))
+                    Some((history.failures_as_reference(now)?, old, target))
                 }
-                None => Some((0, (false, 0), place)),
+                None => Some((0, (false, 0), target)),
             })
             .min();
-        for &Upstream { place, weight } in group {
-            let Some(history) = histories.get_mut(&place) else { continue };
+        for &Upstream { place: target, weight } in group {
+            let Some(history) = histories.get_mut(&target) else { continue };
             let is_outlier = reference.is_some_and(|(failures, _, best)| {
-                best != place && history.is_outlier(weight, failures)
+                best != target && history.is_outlier(weight, failures)
             });
             let starts = is_outlier && !history.ejected && history.until <= now;
             history.ejected = is_outlier;
@@ -160,19 +161,19 @@ impl Outliers {
                 history.back_off(now);
             }
             if starts || !is_outlier {
-                self.changes.extend(history.report(endpoint, place));
+                self.changes.extend(history.report(endpoint, target));
             }
             if is_outlier {
-                let probes = history.is_probe_due(now) && is_usable(place);
-                ranks.insert(place, if probes { Rank::Probe } else { Rank::Ejected });
+                let probes = history.is_probe_due(now) && is_usable(target);
+                ranks.insert(target, if probes { Rank::Probe } else { Rank::Ejected });
                 history.bypassed = history.bypassed.saturating_add(u32::from(!probes));
             }
         }
     }
 
-    /// Registers an attempt that is sent to `place`. Pass the result to [`record`](Self::record).
-    pub(crate) fn begin(&mut self, now: Instant, endpoint: &RouteKey, place: Place) -> Purpose {
-        match self.history(endpoint, place) {
+    /// Registers an attempt that is sent to `target`. Pass the result to [`record`](Self::record).
+    pub(crate) fn begin(&mut self, now: Instant, endpoint: &RouteKey, target: Target) -> Purpose {
+        match self.history(endpoint, target) {
             Some(history) if history.ejected && history.is_probe_due(now) => {
                 // Send no other probe, unless this one is a long poll or hangs.
                 history.until = now + BACKOFF_MAX;
@@ -188,37 +189,37 @@ impl Outliers {
         &mut self,
         now: Instant,
         endpoint: &RouteKey,
-        Upstream { place, weight }: Upstream,
+        Upstream { place: target, weight }: Upstream,
         purpose: Purpose,
         verdict: Verdict,
     ) {
         if matches!(verdict, Verdict::Failure | Verdict::Unreachable) {
-            self.track(now, endpoint, place);
+            self.track(now, endpoint, target);
         }
-        let Some(history) = self.histories.get_mut(endpoint).and_then(|all| all.get_mut(&place))
+        let Some(history) = self.histories.get_mut(endpoint).and_then(|all| all.get_mut(&target))
         else {
             return;
         };
         if history.record(now, weight, purpose, verdict) {
-            self.changes.extend(history.report(endpoint, place));
+            self.changes.extend(history.report(endpoint, target));
         }
         if history.results == 0 {
-            self.forget(endpoint, place);
+            self.forget(endpoint, target);
         }
     }
 
     /// Records that the target's latest failure has kept a client waiting.
-    pub(crate) fn mark_silent(&mut self, endpoint: &RouteKey, place: Place) {
-        if let Some(history) = self.history(endpoint, place) {
+    pub(crate) fn mark_silent(&mut self, endpoint: &RouteKey, target: Target) {
+        if let Some(history) = self.history(endpoint, target) {
             history.silent = true;
         }
     }
 
     /// Returns `true` if a target whose probe is due must respond to a ping first. The probe then
     /// waits for [`record_ping`](Self::record_ping).
-    pub(crate) fn begin_ping(&mut self, now: Instant, endpoint: &RouteKey, place: Place) -> bool {
+    pub(crate) fn begin_ping(&mut self, now: Instant, endpoint: &RouteKey, target: Target) -> bool {
         let is_silent = |one: &&mut History| one.silent && now < one.updated + SILENCE_LIFETIME;
-        let history = self.history(endpoint, place).filter(is_silent);
+        let history = self.history(endpoint, target).filter(is_silent);
         history.map(|history| history.until = now + BACKOFF_MAX).is_some()
     }
 
@@ -227,28 +228,28 @@ impl Outliers {
         &mut self,
         now: Instant,
         endpoint: &RouteKey,
-        place: Place,
+        target: Target,
         responded: bool,
     ) {
-        let Some(history) = self.history(endpoint, place) else { return };
+        let Some(history) = self.history(endpoint, target) else { return };
         (history.until, history.silent) = (now, history.silent && !responded);
         if history.ejected && history.silent {
             history.back_off(now);
-            let report = history.report(endpoint, place);
+            let report = history.report(endpoint, target);
             self.changes.extend(report);
         }
     }
 
     /// Removes the history of a target, which ends its ejection.
-    pub(crate) fn forget(&mut self, endpoint: &RouteKey, place: Place) {
+    pub(crate) fn forget(&mut self, endpoint: &RouteKey, target: Target) {
         let Some(histories) = self.histories.get_mut(endpoint) else { return };
-        let Some(mut history) = histories.remove(&place) else { return };
+        let Some(mut history) = histories.remove(&target) else { return };
         if histories.is_empty() {
             self.histories.remove(endpoint);
         }
         self.count -= 1;
         history.ejected = false;
-        self.changes.extend(history.report(endpoint, place));
+        self.changes.extend(history.report(endpoint, target));
     }
 
     /// Returns the next start or end of an ejection.
@@ -256,20 +257,22 @@ impl Outliers {
         self.changes.pop_front()
     }
 
-    fn history(&mut self, endpoint: &RouteKey, place: Place) -> Option<&mut History> {
-        self.histories.get_mut(endpoint)?.get_mut(&place)
+    fn history(&mut self, endpoint: &RouteKey, target: Target) -> Option<&mut History> {
+        self.histories.get_mut(endpoint)?.get_mut(&target)
     }
 
     /// Creates a history for a target, if it has none and there is room.
-    fn track(&mut self, now: Instant, endpoint: &RouteKey, place: Place) {
+    fn track(&mut self, now: Instant, endpoint: &RouteKey, target: Target) {
         if self.swept.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
             self.sweep(now);
         }
         if self.count < HISTORIES_MAX {
-            self.histories.entry(endpoint.clone()).or_default().entry(place).or_insert_with(|| {
-                self.count += 1;
-                History::new(now)
-            });
+            self.histories.entry(endpoint.clone()).or_default().entry(target).or_insert_with(
+                || {
+                    self.count += 1;
+                    History::new(now)
+                },
+            );
         }
     }
 
@@ -339,14 +342,14 @@ impl History {
     }
 
     /// Returns the report of the current state, or `None` if no ejection has started or ended.
-    fn report(&mut self, endpoint: &RouteKey, place: Place) -> Option<Ejection> {
+    fn report(&mut self, endpoint: &RouteKey, target: Target) -> Option<Ejection> {
         let was_reported = core::mem::replace(&mut self.reported, self.ejected);
         let cause =
             if self.unreachable { EjectionCause::Unreachable } else { EjectionCause::Errors };
         let cause = self.ejected.then_some(cause);
         (self.ejected || was_reported).then(|| Ejection {
             endpoint: endpoint.clone(),
-            place,
+            target,
             cause,
         })
     }

@@ -12,9 +12,8 @@ use crate::basics::sorted_map::SortedMap;
 use core::ops::Bound;
 
 /// The target of a call: a local tunnel or another node.
-#[doc(alias = "Target")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Place {
+pub enum Target {
     /// A tunnel that is connected to this node.
     Tunnel {
         /// The worker that owns the tunnel's connection.
@@ -26,7 +25,7 @@ pub enum Place {
     Node(InstanceId),
 }
 
-impl Place {
+impl Target {
     /// Returns `true` if the target is another node.
     pub const fn is_remote(self) -> bool {
         match self {
@@ -43,7 +42,7 @@ impl Place {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Upstream {
     /// The target to which calls are sent.
-    pub place: Place,
+    pub place: Target,
     /// The number of tunnels behind the target. At least 1.
     pub weight: u32,
 }
@@ -54,7 +53,7 @@ pub struct RouteChange {
     /// The endpoint.
     pub(crate) key: RouteKey,
     /// The upstream's target.
-    pub(crate) place: Place,
+    pub(crate) target: Target,
     /// The upstream's new weight, or `None` to remove the upstream.
     pub(crate) weight: Option<u32>,
 }
@@ -64,13 +63,13 @@ impl RouteChange {
     ///
     /// `weight` is the number of tunnels behind the target. A weight of 0 does not remove the
     /// upstream: load balancing treats it as 1.
-    pub fn insert(key: RouteKey, target: Place, weight: u32) -> Self {
-        Self { key, place: target, weight: Some(weight) }
+    pub fn insert(key: RouteKey, target: Target, weight: u32) -> Self {
+        Self { key, target, weight: Some(weight) }
     }
 
     /// Creates a change that removes `target` from the upstreams of `key`, if it is among them.
-    pub fn remove(key: RouteKey, target: Place) -> Self {
-        Self { key, place: target, weight: None }
+    pub fn remove(key: RouteKey, target: Target) -> Self {
+        Self { key, target, weight: None }
     }
 
     /// Returns the endpoint whose upstream changes.
@@ -79,8 +78,8 @@ impl RouteChange {
     }
 
     /// Returns the upstream's target.
-    pub fn target(&self) -> Place {
-        self.place
+    pub fn target(&self) -> Target {
+        self.target
     }
 
     /// Returns the upstream's new weight, or `None` if the change removes the upstream.
@@ -113,10 +112,10 @@ const FAN: usize = 64;
 ///
 /// ```
 /// use pico_core::id::InstanceId;
-/// use pico_core::routing::{Place, RouteChange, RouteKey, Routes};
+/// use pico_core::routing::{Target, RouteChange, RouteKey, Routes};
 ///
 /// let shop: RouteKey = "shop".parse()?;
-/// let target = Place::Node(InstanceId(1));
+/// let target = Target::Node(InstanceId(1));
 /// let mut routes = Routes::new();
 /// routes.update(&RouteChange::insert(shop.clone(), target, 2));
 ///
@@ -203,10 +202,10 @@ impl Routes {
 
     /// Applies one change to the table. Removing an endpoint's last upstream removes the endpoint.
     pub fn update(&mut self, change: &RouteChange) {
-        let RouteChange { ref key, place, weight } = *change;
-        let others = self.upstreams(key).iter().copied().filter(|held| held.place != place);
+        let RouteChange { ref key, target, weight } = *change;
+        let others = self.upstreams(key).iter().copied().filter(|held| held.place != target);
         let upstreams: Arc<[_]> =
-            others.chain(weight.map(|weight| Upstream { place, weight })).collect();
+            others.chain(weight.map(|weight| Upstream { place: target, weight })).collect();
         let encoded = key.encode();
         let (group, shard) = shard_of(&encoded);
         let group = self.groups.get_mut(group).map(Arc::make_mut);

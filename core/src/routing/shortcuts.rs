@@ -4,7 +4,7 @@
 use super::choose::Loads;
 use super::key::RouteKey;
 use super::outliers::Rank;
-use super::routes::{Place, Routes, Upstream};
+use super::routes::{Routes, Target, Upstream};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
@@ -12,10 +12,10 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{narrow, wide};
 
 /// The shortcuts of each endpoint, each with the node that it bypasses.
-pub(super) type Shortcuts = SortedMap<RouteKey, Vec<(Place, InstanceId)>>;
+pub(super) type Shortcuts = SortedMap<RouteKey, Vec<(Target, InstanceId)>>;
 
 impl Routes {
-    /// Registers the tunnel at `place` as a shortcut that bypasses the node `holder`, or
+    /// Registers the tunnel at `target` as a shortcut that bypasses the node `holder`, or
     /// unregisters the tunnel if `holder` is `None`.
     ///
     /// A shortcut is ignored if there are already too many. It then receives no calls, so its agent
@@ -23,13 +23,13 @@ impl Routes {
     pub(crate) fn set_shortcut(
         &mut self,
         endpoint: RouteKey,
-        place: Place,
+        target: Target,
         holder: Option<InstanceId>,
     ) {
         let table = Arc::make_mut(&mut self.shortcuts);
         let mut all = table.remove(&endpoint).unwrap_or_default();
-        all.retain(|(other, _)| *other != place);
-        all.extend(holder.map(|holder| (place, holder)));
+        all.retain(|(other, _)| *other != target);
+        all.extend(holder.map(|holder| (target, holder)));
         all.truncate(EACH_MAX);
         if !all.is_empty() && table.len() < ENDPOINTS_MAX {
             table.insert(endpoint, all);
@@ -38,7 +38,7 @@ impl Routes {
 
     /// Returns the local tunnels that substitute for other nodes' upstreams of `endpoint`, each
     /// with the node that it bypasses.
-    pub(crate) fn substitutes(&self, endpoint: &RouteKey) -> &[(Place, InstanceId)] {
+    pub(crate) fn substitutes(&self, endpoint: &RouteKey) -> &[(Target, InstanceId)] {
         self.shortcuts.get(endpoint).map_or(&[], |all| all)
     }
 
@@ -48,13 +48,14 @@ impl Routes {
         endpoint: &RouteKey,
         chosen: Upstream,
         loads: &Loads,
-        rank: impl Fn(Place) -> Rank,
+        rank: impl Fn(Target) -> Rank,
         dice: &mut Dice,
-    ) -> Option<Place> {
+    ) -> Option<Target> {
         let all = self.substitutes(endpoint).iter();
-        let all = all
-            .filter_map(|&(place, holder)| (Place::Node(holder) == chosen.place).then_some(place));
-        let all = all.filter(|place| rank(*place) < Rank::Unavailable);
+        let all = all.filter_map(|&(target, holder)| {
+            (Target::Node(holder) == chosen.place).then_some(target)
+        });
+        let all = all.filter(|target| rank(*target) < Rank::Unavailable);
         let tunnels = narrow(chosen.weight.into());
         // Bypass the remote node only if there is a shortcut for each of its tunnels. Otherwise an
         // agent without a shortcut would receive no calls.
@@ -63,11 +64,11 @@ impl Routes {
         }
         // If one shortcut is silent, keep using the others. The link may lead to the silent agent.
         let mut fit =
-            all.filter(|place| !loads.is_degraded(*place) && rank(*place) < Rank::Ejected);
+            all.filter(|target| !loads.is_degraded(*target) && rank(*target) < Rank::Ejected);
         let count = fit.clone().count();
         let best = if count > 1 {
             let all = fit.cycle().skip(narrow(dice.below(wide(count)))).take(count);
-            all.min_by_key(|place| loads.work(*place))
+            all.min_by_key(|target| loads.work(*target))
         } else {
             fit.next()
         };

@@ -19,7 +19,7 @@ use crate::protocols::rpc::StreamEvent;
 use crate::proxy::answer::Reply;
 use crate::proxy::call::{Call, Outcome, Placement, Remainder};
 use crate::proxy::traffic::Sample;
-use crate::routing::{AgentState, EndpointId, Place, RouteKey};
+use crate::routing::{AgentState, EndpointId, RouteKey, Target};
 
 /// One connection of a worker. To add a kind of connection, implement this trait and add a variant
 /// to the worker's `Kind`.
@@ -94,7 +94,7 @@ pub(super) trait Connection {
     /// Delivers the routing result that [`Action::Begin`] requested, for the call with serial
     /// number `serial`. Returns `false` if the caller no longer waits for the call, which must then
     /// not be sent.
-    fn placed(&mut self, _now: Instant, _serial: u64, _place: Option<Placement>) -> bool {
+    fn placed(&mut self, _now: Instant, _serial: u64, _placement: Option<Placement>) -> bool {
         false
     }
 
@@ -184,23 +184,23 @@ pub(super) enum Action {
     /// Log an event of a login.
     LogLogin(Box<super::login::Notice>),
     /// Send a stream event of a call to the callee.
-    Ask(Place, CallId, StreamEvent),
+    Ask(Target, CallId, StreamEvent),
     /// Send a stream event of a call to the caller.
     Answer(CallId, StreamEvent),
     /// Forward the rest of this call's request body, for which the client no longer waits.
     Detach(CallId, Box<Remainder>),
     /// A proxied call has ended, so the load balancer counts one call fewer in flight at this
     /// target.
-    Leave(Place),
+    Leave(Target),
     /// The agent at this target cannot reach its service. Prefer other targets for a while.
-    Avoid(Place),
+    Avoid(Target),
     /// The agent of this tunnel, which serves the endpoint, has reported another state.
     AgentState(RouteKey, AgentState),
     /// Something has happened to an agent that belongs in the history.
     History(Box<super::worker::history::Report>),
     /// Mark this target as congested by a large body, so that load balancing steers other calls
     /// away from it.
-    Busy(Place),
+    Busy(Target),
     /// A request has arrived. A matching [`Ended`](Self::Ended) or [`Relayed`](Self::Relayed)
     /// follows.
     Begun,

@@ -32,7 +32,7 @@ use crate::protocols::protection::{AccessReport, Protection};
 use crate::protocols::rpc::StreamEvent;
 use crate::proxy::error_page::ErrorPage;
 use crate::routing::{
-    AgentState, Ejection, EndpointId, Peers, Place, RouteChange, RouteKey, Routes, Tried,
+    AgentState, Ejection, EndpointId, FailedAttempt, Peers, RouteChange, RouteKey, Routes, Target,
 };
 use crate::server::login;
 
@@ -67,7 +67,7 @@ pub struct PendingCall {
     /// The endpoint that the call is for.
     pub endpoint: RouteKey,
     /// The target at which the previous attempt failed, if this is a retry.
-    pub tried: Option<Tried>,
+    pub tried: Option<FailedAttempt>,
     /// The request head.
     pub head: RequestHead,
     /// Whether the request has no body.
@@ -110,18 +110,18 @@ pub enum ToNode {
         /// The HTTP endpoint that the shortcut serves.
         endpoint: EndpointId,
         /// The tunnel that is used as a shortcut.
-        place: Place,
+        target: Target,
         /// The node that the shortcut bypasses, or `None` if the shortcut was removed.
         holder: Option<InstanceId>,
     },
     /// What the agent of a tunnel has stated. It precedes the message that adds the tunnel.
-    Declared(Place, Declaration),
+    Declared(Target, Declaration),
     /// The agent of a local tunnel was paused or resumed, or the health of its service changed.
     AgentState {
         /// The endpoint that the tunnel serves.
         endpoint: RouteKey,
         /// The tunnel.
-        place: Place,
+        target: Target,
         /// The new state.
         state: AgentState,
     },
@@ -130,11 +130,11 @@ pub enum ToNode {
     /// A worker failed to connect to this node, or lost its link to it.
     LinkLost(InstanceId),
     /// A worker's tunnel has stopped responding.
-    Suspect(Place),
+    Suspect(Target),
     /// This tunnel was suspected of being dead, and has now responded or closed.
-    Trust(Place),
+    Trust(Target),
     /// Large bodies congest this target.
-    Busy(Place),
+    Busy(Target),
     /// The endpoints of the idle tunnels that a worker has asked to move for [`ToWorker::Shed`].
     AskedToMove(Vec<RouteKey>),
     /// An overloaded worker requests permission to move agents. The control plane grants it with
@@ -259,7 +259,7 @@ pub enum ToWorker {
     /// Asks the worker that owns a tunnel to offer its agent a shortcut, or to withdraw the offer.
     OfferShortcut {
         /// The agent's tunnel.
-        tunnel: Place,
+        tunnel: Target,
         /// The entry node to which the agent should open a direct tunnel.
         first: InstanceId,
         /// Whether the agent should open the shortcut or close it.
@@ -272,13 +272,13 @@ pub enum ToWorker {
     /// A worker failed to connect to this node, or lost its link to it.
     LinkLost(InstanceId),
     /// This tunnel may be dead: ping it, and avoid it until it responds.
-    Suspect(Place),
+    Suspect(Target),
     /// This tunnel was suspected of being dead, and has now responded or closed.
-    Trust(Place),
+    Trust(Target),
     /// Send this report to the tunnel's agent.
     ReportAccess(ConnId, Box<AccessReport>),
     /// Large bodies congest this target, so prefer other targets.
-    Busy(Place),
+    Busy(Target),
     /// Ask this many agents to reconnect, to rebalance the cluster.
     Shed(u64),
     /// Ask the agent of this tunnel to reconnect elsewhere.

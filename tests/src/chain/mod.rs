@@ -7,7 +7,7 @@ pub use scripted_peer::{Answer, Ending, Say, Script, ScriptedPeer, Transcript};
 
 use crate::actors::wire::Head;
 use crate::case::{Case, Member, Role};
-use crate::kernel::{MachineId, Place, Trace, World};
+use crate::kernel::{Location, MachineId, Trace, World};
 use core::net::{IpAddr, Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::agent;
@@ -50,13 +50,13 @@ impl Chain {
         config.limits = Arc::clone(&limits);
         config.http2 = false;
         let id = WorkerId(0);
-        let place = Place { process, address: Address::Worker(id) };
+        let location = Location { process, address: Address::Worker(id) };
         let worker =
-            world.add_machine(place, "worker", |seed, now| Worker::new(now, id, &config, seed));
+            world.add_machine(location, "worker", |seed, now| Worker::new(now, id, &config, seed));
         world.listen(PROXY, Port::Proxy, vec![worker]);
         world.listen(UPSTREAM, Port::Upstream, vec![worker]);
-        let place = Place { process, address: Address::Node };
-        world.add_machine(place, "node", |seed, now| ControlPlane::new(now, &config, seed));
+        let location = Location { process, address: Address::Node };
+        world.add_machine(location, "node", |seed, now| ControlPlane::new(now, &config, seed));
         let to = agent::Service { host: SERVICE.ip().to_string(), port: SERVICE.port() };
         let endpoint = "a".parse().expect("a valid name");
         let listener = ListenerOptions::new(endpoint, to);
@@ -64,14 +64,14 @@ impl Chain {
         let server = agent::Server { host, port, prefix: String::new() };
         let settings = Options::new(server, Identity::default(), vec![listener]);
         let process = world.process(Member { role: Role::Agent, at: 0 });
-        let place = Place { process, address: Address::Worker(id) };
-        let agent = world.add_machine(place, "agent", |seed, now| {
+        let location = Location { process, address: Address::Worker(id) };
+        let agent = world.add_machine(location, "agent", |seed, now| {
             AgentMachine::new(now, settings, seed.clone(), limits).expect("the settings are valid")
         });
         let process = world.process(Member { role: Role::Service, at: 0 });
-        let place = Place { process, address: Address::Node };
+        let location = Location { process, address: Address::Node };
         let service =
-            world.add_machine(place, "service", |_, now| ScriptedPeer::service(now, Vec::new()));
+            world.add_machine(location, "service", |_, now| ScriptedPeer::service(now, Vec::new()));
         world.listen(SERVICE, Port::Proxy, vec![service]);
         world.run(Instant::ZERO + Duration::from_secs(1), |_| false);
         Self { world, worker, agent, service }
@@ -92,9 +92,9 @@ impl Chain {
         let world = &mut self.world;
         world.host_mut::<ScriptedPeer>(self.service).restart(answers);
         let process = world.process(Member { role: Role::Client, at: 0 });
-        let place = Place { process, address: Address::Node };
-        let client =
-            world.add_machine(place, "client", |_, now| ScriptedPeer::client(now, PROXY, script));
+        let location = Location { process, address: Address::Node };
+        let client = world
+            .add_machine(location, "client", |_, now| ScriptedPeer::client(now, PROXY, script));
         world.run(world.now() + timeout, |world| world.host::<ScriptedPeer>(client).over);
         assert!(world.host::<ScriptedPeer>(client).over, "the client did not disconnect in time");
         let (worker, agent, service) = (self.worker, self.agent, self.service);

@@ -9,7 +9,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::gossip::directory::{Replica, weight_of};
 use pico_core::id::InstanceId;
-use pico_core::routing::{EndpointId, Place, Routes, Upstream};
+use pico_core::routing::{EndpointId, Routes, Target, Upstream};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Compares every node's membership list, replicated endpoint logs, routes and records with the
@@ -179,7 +179,7 @@ fn remote(known: &Known<'_>) -> BTreeMap<(EndpointId, InstanceId), u32> {
     let mut held = BTreeMap::new();
     for (endpoint, upstreams) in known {
         for upstream in *upstreams {
-            if let Place::Node(instance_id) = upstream.place {
+            if let Target::Node(instance_id) = upstream.place {
                 held.insert(((*endpoint).clone(), instance_id), upstream.weight);
             }
         }

@@ -6,7 +6,7 @@ use crate::run::Run;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::log_event::LogEvent;
-use pico_core::routing::Place;
+use pico_core::routing::Target;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -289,14 +289,14 @@ fn upstreams(run: &Run) -> BTreeMap<u64, Member> {
         let LogEvent::Request(request) = event else { continue };
         let id = request.path.strip_prefix("/r/").and_then(|id| id.parse().ok());
         let to = match request.upstream {
-            Some(Place::Tunnel { worker, conn }) => {
+            Some(Target::Tunnel { worker, conn }) => {
                 let worker = run
                     .instances
                     .owner_of(*machine)
                     .and_then(|node| node.workers().get(usize::from(worker.0)).copied());
                 worker.and_then(|worker| run.peer(worker, conn))
             }
-            Some(Place::Node(instance_id)) => instances.get(&instance_id).copied(),
+            Some(Target::Node(instance_id)) => instances.get(&instance_id).copied(),
             None => None,
         };
         sent.extend(id.zip(to));

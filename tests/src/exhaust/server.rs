@@ -5,7 +5,7 @@ use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
 use pico_core::internal::server::ToNode;
 use pico_core::node::{ControlPlane, Message, NodeConfig, Worker};
-use pico_core::routing::Place;
+use pico_core::routing::Target;
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -176,9 +176,9 @@ impl Server {
 
 /// Returns the tunnel's connection ID if the routing target is a tunnel, or `None` if it is another
 /// node.
-const fn tunnel(place: Place) -> Option<ConnId> {
-    match place {
-        Place::Tunnel { conn, .. } => Some(conn),
-        Place::Node(_) => None,
+const fn tunnel(target: Target) -> Option<ConnId> {
+    match target {
+        Target::Tunnel { conn, .. } => Some(conn),
+        Target::Node(_) => None,
     }
 }

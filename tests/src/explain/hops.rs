@@ -9,7 +9,7 @@ use core::time::Duration;
 use pico_core::Instant;
 use pico_core::id::ConnId;
 use pico_core::log_event::LogEvent;
-use pico_core::routing::Place;
+use pico_core::routing::Target;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// One hop on which a node forwarded a request.
@@ -155,7 +155,7 @@ impl RequestPath {
         let path = format!("/r/{id}");
         for (at, machine, event) in run.world.log_events() {
             let LogEvent::Request(request) = event else { continue };
-            let Some(Place::Tunnel { worker, conn }) = request.upstream else { continue };
+            let Some(Target::Tunnel { worker, conn }) = request.upstream else { continue };
             let within = (self.from..=self.to).contains(at);
             let instance =
                 run.instances.owner_of(*machine).filter(|_| within && request.path == path);

@@ -8,7 +8,7 @@ use pico_core::internal::history::{
     Options, Outcome, TunnelChange, WebhookOptions, Window,
 };
 use pico_core::internal::records::{Kind, NEVER, Record, VALUE_MAX};
-use pico_core::routing::{EndpointId, Place};
+use pico_core::routing::{EndpointId, Target};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Machine as _, Seed};
 use serde_json::json;
@@ -27,8 +27,8 @@ pub(super) fn values(data: &[u8]) {
     let (mut now, seed) = (Instant::ZERO, Seed::from_u64(1));
     let mut history = History::new(now, 1_800_000_000_000, (InstanceId(1), "a"), options, &seed);
     let id: EndpointId = "web".parse().expect("the name is valid");
-    let place = Place::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
-    let tunnel = |change| Input::Observed(Observation::Tunnel(id.clone(), place, change));
+    let target = Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
+    let tunnel = |change| Input::Observed(Observation::Tunnel(id.clone(), target, change));
     let agent = Agent::new(instance, [10, 0, 0, 1].into(), &Identity::default(), "");
     let record = |kind, key: &str| {
         let (key, value) = (key.as_bytes().into(), Some(data[..data.len().min(VALUE_MAX)].into()));

@@ -2,7 +2,7 @@
 
 use super::peer::{HEADERS, Order, Peer, Told};
 use crate::case::{Case, Member, Role};
-use crate::kernel::{MachineId, Place, Trace, World};
+use crate::kernel::{Location, MachineId, Trace, World};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::gossip::{self, NodeId, Pace, Settings, State};
@@ -78,9 +78,9 @@ impl Cluster {
             notes: Vec::new(),
             pace: self.pace.clone(),
         };
-        let place = Place { process, address: Address::Node };
+        let location = Location { process, address: Address::Node };
         let make = |seed: &_, now| Peer::new(gossip::Machine::new(now, settings, seed));
-        let machine = self.world.add_machine(place, id, make);
+        let machine = self.world.add_machine(location, id, make);
         self.world.listen(addr, Port::Gossip, vec![machine]);
         self.world.bind(addr, machine);
         self.world.set_cluster_keys(machine, &self.keys, "test");

@@ -29,7 +29,7 @@ mod world;
 pub use clock::START_UNIX_SECS;
 pub use net::{CapturedDatagram, Counts, Net};
 pub use trace::{Entry, Step, Trace};
-pub use world::{Place, World};
+pub use world::{Location, World};
 
 /// Identifies one state machine in the simulation. IDs are assigned in order of creation.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]

@@ -35,14 +35,14 @@ pub struct World {
     machines: Vec<MachineSlot>,
     processes: Vec<Process>,
     members: BTreeMap<Member, ProcessId>,
-    places: BTreeMap<(ProcessId, Address), MachineId>,
+    locations: BTreeMap<(ProcessId, Address), MachineId>,
     out: Shared,
     handled: u64,
 }
 
 /// The location of a state machine in the simulation: its process and its mailbox address.
 #[derive(Clone, Copy, Debug)]
-pub struct Place {
+pub struct Location {
     /// The process that runs the state machine.
     pub process: ProcessId,
     /// The mailbox address at which other state machines in that process reach it.
@@ -137,7 +137,7 @@ impl World {
             machines: Vec::new(),
             processes: Vec::new(),
             members: BTreeMap::new(),
-            places: BTreeMap::new(),
+            locations: BTreeMap::new(),
             out: Shared {
                 net,
                 events: Events::new(),
@@ -176,7 +176,7 @@ impl World {
     /// a seed and the process's local time.
     pub fn add_machine<H>(
         &mut self,
-        place: Place,
+        location: Location,
         name: &str,
         make: impl FnOnce(&Seed, Instant) -> H,
     ) -> MachineId
@@ -185,23 +185,23 @@ impl World {
         H::Letter: Debug + 'static,
     {
         let id = MachineId(self.machines.len());
-        let process = &mut self.processes[place.process.0];
+        let process = &mut self.processes[location.process.0];
         assert!(process.running, "cannot add {name} to a process that has exited");
         process.machines.push(id);
         let (clock, restarts) = (process.clock, process.restarts);
         let seed = self.seed.fork(&process.member.name()).fork_at(name, restarts);
         let mut rng = Rng::new(seed.fork("driver").roll().long());
         let host = make(&seed.fork("machine"), clock.local(self.now));
-        let instance = ProcessInstance { process: place.process, restarts };
+        let instance = ProcessInstance { process: location.process, restarts };
         let clocks = (clock, self.plan.wall_clock(process.member));
         let mut driver = Box::new(Driver::new(host, id, instance, name, clocks, rng.split()));
         if self.plan.has_production_order() {
             driver.use_production_order();
         }
-        self.places.insert((place.process, place.address), id);
+        self.locations.insert((location.process, location.address), id);
         self.machines.push(MachineSlot {
             driver,
-            process: place.process,
+            process: location.process,
             alive: true,
             turning: false,
             alarm: None,
@@ -419,7 +419,7 @@ impl World {
             }
             Event::Post { instance, to, letter, cause } => {
                 if self.processes[instance.process.0].restarts == instance.restarts
-                    && let Some(id) = self.places.get(&(instance.process, to))
+                    && let Some(id) = self.locations.get(&(instance.process, to))
                 {
                     self.deliver(*id, Delivery::Letter(letter, cause));
                 }
@@ -493,7 +493,7 @@ impl World {
             held.alive = false;
             held.driver.die();
         }
-        self.places.retain(|(other, _), _| *other != process);
+        self.locations.retain(|(other, _), _| *other != process);
     }
 }
 

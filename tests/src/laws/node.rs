@@ -20,7 +20,7 @@ use pico_core::id::{AskId, ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane as Machine, Message, NodeConfig};
-use pico_core::routing::{Change, EndpointId, Place, Routes, Upstream};
+use pico_core::routing::{Change, EndpointId, Routes, Target, Upstream};
 use pico_core::server::{CallId, Membership};
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -42,7 +42,7 @@ pub struct Node {
     /// The pings that the node has sent: sequence number, target and address.
     pings: VecDeque<(u64, InstanceId, SocketAddr)>,
     /// The tunnels that the simulated workers hold.
-    tunnels: Vec<(EndpointId, Place)>,
+    tunnels: Vec<(EndpointId, Target)>,
     ids: ConnIds,
     /// The number of sync requests that the node has received so far.
     asked: u64,
@@ -85,17 +85,17 @@ impl Node {
 
     fn add_tunnel(&mut self, name: &'static str) -> Event<Self> {
         let worker = WorkerId(u16::from(self.tunnels.len() % 2 == 1));
-        let place = Place::Tunnel { worker, conn: self.ids.issue() };
+        let target = Target::Tunnel { worker, conn: self.ids.issue() };
         let endpoint: EndpointId = name.parse().expect("a valid name");
-        self.tunnels.push((endpoint.clone(), place));
-        let upstream = Upstream { place, weight: 1 };
+        self.tunnels.push((endpoint.clone(), target));
+        let upstream = Upstream { place: target, weight: 1 };
         Self::message(ToNode::Changed(Change::Put(endpoint, upstream).into()))
     }
 
     fn remove_tunnel(&mut self, which: usize) -> Option<Event<Self>> {
         let at = which.checked_rem(self.tunnels.len())?;
-        let (endpoint, place) = self.tunnels.remove(at);
-        Some(Self::message(ToNode::Changed(Change::Remove(endpoint, place).into())))
+        let (endpoint, target) = self.tunnels.remove(at);
+        Some(Self::message(ToNode::Changed(Change::Remove(endpoint, target).into())))
     }
 
     fn seek(&mut self, name: &'static str) -> Event<Self> {
@@ -393,10 +393,10 @@ impl Subject for Node {
         let mut held: BTreeMap<(EndpointId, Option<InstanceId>), u32> = BTreeMap::new();
         let named = expected.keys().map(|(endpoint, _)| endpoint);
         for (endpoint, upstreams) in known(machine.routes(), named) {
-            for Upstream { place, weight } in upstreams {
-                let instance = match place {
-                    Place::Node(instance) => Some(*instance),
-                    Place::Tunnel { .. } => None,
+            for Upstream { place: target, weight } in upstreams {
+                let instance = match target {
+                    Target::Node(instance) => Some(*instance),
+                    Target::Tunnel { .. } => None,
                 };
                 *held.entry((endpoint.clone(), instance)).or_default() += *weight;
             }

@@ -20,7 +20,7 @@ use pico_core::internal::Principal;
 use pico_core::internal::admin;
 use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{DriverRequest, Message, NodeConfig, Worker as Machine};
-use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Place, Routes};
+use pico_core::routing::{self, Change, Peer, PeerHealth, Peers, Routes, Target};
 use pico_core::rpc::{Role, StreamEvent};
 use pico_core::server::CallId;
 use pico_core::{Instant, Limits, Outbox, Reason, Seed};
@@ -333,13 +333,15 @@ impl Subject for Worker {
             Step::Routes(other, node) => {
                 let mut routes = self.routes.clone();
                 if *node {
-                    let put =
-                        Change::Put("a".parse().expect("a valid name"), serving(Place::Node(NODE)));
+                    let put = Change::Put(
+                        "a".parse().expect("a valid name"),
+                        serving(Target::Node(NODE)),
+                    );
                     routes.apply(&put);
                 }
                 if *other {
-                    let place = Place::Tunnel { worker: OTHER, conn: self.other_tunnel };
-                    routes.apply(&Change::Put("a".parse().expect("a valid name"), serving(place)));
+                    let target = Target::Tunnel { worker: OTHER, conn: self.other_tunnel };
+                    routes.apply(&Change::Put("a".parse().expect("a valid name"), serving(target)));
                 }
                 Some(Self::message(ToWorker::Routes(Arc::new(routes))))
             }
@@ -503,6 +505,6 @@ fn grant() -> Grant {
 }
 
 /// Returns an upstream of weight 1 that routes to the given tunnel or node.
-const fn serving(place: Place) -> routing::Upstream {
-    routing::Upstream { place, weight: 1 }
+const fn serving(target: Target) -> routing::Upstream {
+    routing::Upstream { place: target, weight: 1 }
 }

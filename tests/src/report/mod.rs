@@ -16,7 +16,7 @@ pub fn page(run: &Run, revision: &str) -> String {
     // Escape `</`, because `</script>` would end the script element even inside a JSON string.
     let data = data(run, revision).to_string().replace("</", "<\\/");
     let parts = [("{{style}}", STYLE), ("{{script}}", SCRIPT), ("{{data}}", data.as_str())];
-    parts.iter().fold(PAGE.to_owned(), |page, (place, part)| page.replacen(place, part, 1))
+    parts.iter().fold(PAGE.to_owned(), |page, (target, part)| page.replacen(target, part, 1))
 }
 
 /// The lanes of the timeline: one per host, in the order in which a request passes them, and the
@@ -44,9 +44,9 @@ impl Lanes {
         let mut sorted: Vec<_> = hosts
             .iter()
             .map(|host| {
-                let place = order.iter().position(|role| *role == host.role).unwrap_or_default();
-                let group = if pairs(host.role) { 3 } else { place };
-                ((group, if pairs(host.role) { host.at } else { 0 }, place, host.at), host)
+                let target = order.iter().position(|role| *role == host.role).unwrap_or_default();
+                let group = if pairs(host.role) { 3 } else { target };
+                ((group, if pairs(host.role) { host.at } else { 0 }, target, host.at), host)
             })
             .collect();
         sorted.sort_by_key(|(key, _)| *key);

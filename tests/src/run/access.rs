@@ -6,7 +6,7 @@ use super::{Run, at};
 use crate::actors::{Outcome, Record};
 use crate::case::{Fault, Kind, Member, Role, TcpWay};
 use crate::draw::Draw as _;
-use crate::kernel::{MachineId, Place, ProcessId};
+use crate::kernel::{Location, MachineId, ProcessId};
 use crate::rules::{self, Denial, Rule, Visit};
 use core::time::Duration;
 use pico_core::host::{App, Event, Input, Io, Raw};
@@ -120,13 +120,15 @@ impl Run {
         }
         for (recipient, part) in [(Recipient::Passwords, "hasher"), (Recipient::Preface, "preface")]
         {
-            let place = Place { process, address: recipient.address() };
-            self.world.add_machine(place, &format!("{name}/{part}"), |seed: &Seed, _| Delegate {
-                io: Io::default(),
-                dice: seed.clone().roll(),
-                workers,
-                passthrough: Arc::clone(&passthrough),
-                results: Vec::new(),
+            let location = Location { process, address: recipient.address() };
+            self.world.add_machine(location, &format!("{name}/{part}"), |seed: &Seed, _| {
+                Delegate {
+                    io: Io::default(),
+                    dice: seed.clone().roll(),
+                    workers,
+                    passthrough: Arc::clone(&passthrough),
+                    results: Vec::new(),
+                }
             });
         }
         let (version, from) = (self.rules_version(member), self.world.now());

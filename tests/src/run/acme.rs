@@ -3,7 +3,7 @@
 use super::{Instance, Run};
 use crate::acme::{AcmeDriver, Ca, CaServer, DNS_PORT, FakeCrypto, HTTP_PORT, ORIGIN};
 use crate::case::{Member, Role};
-use crate::kernel::{MachineId, Place, ProcessId, START_UNIX_SECS};
+use crate::kernel::{Location, MachineId, ProcessId, START_UNIX_SECS};
 use crate::rules::{Rule, host_name};
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -20,7 +20,8 @@ impl Run {
         let nodes = (0..self.case.shape.nodes).map(|at| Member { role: Role::Node, at }.ip());
         let quirks = self.case.shape.ca_quirks.clone();
         let make = |seed: &Seed, _| CaServer::new(nodes.collect(), quirks, seed.clone().roll());
-        let machine = self.world.add_machine(Place { process, address: Address::Node }, name, make);
+        let machine =
+            self.world.add_machine(Location { process, address: Address::Node }, name, make);
         self.world.listen(ca_address(), Port::Proxy, vec![machine]);
         self.world.bind(ca_address(), machine);
         machine
@@ -46,13 +47,13 @@ impl Run {
         let clocks = (self.world.local(process), self.world.wall(process));
         let node = self.world.host::<ControlPlane>(machines[0]);
         let client = AcmeClient::new(clocks, manager, names, vec!["proxy".into()], node);
-        let place = Place { process, address: Recipient::Acme.address() };
+        let location = Location { process, address: Recipient::Acme.address() };
         let mut driver = AcmeDriver::new(client, ca_address());
         let shape = &self.case.shape;
         let starts_last = self.acme_drivers.len() + 1 == shape.nodes;
         driver.to_renew = (shape.acme_renewal && starts_last).then_some(DOMAINS[1]);
         let make = |_: &Seed, _| driver;
-        let driver = self.world.add_machine(place, &format!("{name}/acme"), make);
+        let driver = self.world.add_machine(location, &format!("{name}/acme"), make);
         self.world.bind(SocketAddr::new(member.ip(), DNS_PORT), driver);
         let redirect = SocketAddr::new(member.ip(), HTTP_PORT);
         self.world.listen(redirect, Port::Redirect, machines[1..].to_vec());

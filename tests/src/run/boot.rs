@@ -7,7 +7,7 @@ use crate::actors::{
     Target,
 };
 use crate::case::{Fault, Member, Role};
-use crate::kernel::{MachineId, Place, ProcessId};
+use crate::kernel::{Location, MachineId, ProcessId};
 use core::net::SocketAddr;
 use core::ops::Range;
 use core::time::Duration;
@@ -140,8 +140,8 @@ impl Run {
         options.instance = self.case.shape.history.then_some(agent_id);
         options.report_access = self.case.shape.history;
         let limits = self.limits();
-        let place = Place { process, address: Address::Worker(WorkerId(0)) };
-        let machine = self.world.add_machine(place, name, |seed, now| {
+        let location = Location { process, address: Address::Worker(WorkerId(0)) };
+        let machine = self.world.add_machine(location, name, |seed, now| {
             AgentMachine::new(now, options, seed.clone(), limits)
                 .expect("the agent settings are valid")
         });
@@ -155,7 +155,7 @@ impl Run {
         name: &str,
         restarts: usize,
     ) -> MachineId {
-        let place = Place { process, address: Address::Node };
+        let location = Location { process, address: Address::Node };
         let work = self.work.clone();
         let endpoint = member.at % work.endpoints.len();
         let restarts = u32::try_from(restarts).expect("the restart count fits in a u32");
@@ -165,7 +165,7 @@ impl Run {
             Service::new(ActorClock::new(now, started), seed, work, served, endpoint)
                 .sick_during(sick)
         };
-        let machine = self.world.add_machine(place, name, make);
+        let machine = self.world.add_machine(location, name, make);
         self.world.listen(SocketAddr::new(member.ip(), SERVICE), Port::Proxy, vec![machine]);
         if self.case.shape.tcp {
             self.add_tcp_service(member, process);
@@ -195,12 +195,12 @@ impl Run {
         };
         let backends = nodes.map(|node| backend(node.ip())).collect();
         let (late, started) = (self.case.shape.retires_late.0, self.world.now());
-        let place = Place { process, address: Address::Node };
+        let location = Location { process, address: Address::Node };
         let wire = self.wire();
         let make = |_: &Seed, now| {
             Balancer::new(ActorClock::new(now, started), backends, late).with_transport(wire)
         };
-        let machine = self.world.add_machine(place, name, make);
+        let machine = self.world.add_machine(location, name, make);
         self.enable_tls_client(machine);
         for (port, number) in [PORTS[0], PORTS[1]] {
             self.world.listen(SocketAddr::new(member.ip(), number), port, vec![machine]);
@@ -220,10 +220,10 @@ impl Run {
         } else {
             (Instant::ZERO + self.case.heal.0 + OPERATOR_AFTER_HEAL, Address::Node)
         };
-        let place = Place { process, address };
+        let location = Location { process, address };
         let (wire, token) = (self.wire(), self.operator_token());
         let cluster_queries = self.case.shape.cluster_queries;
-        let machine = self.world.add_machine(place, name, |seed, now| {
+        let machine = self.world.add_machine(location, name, |seed, now| {
             let actor_clock = ActorClock::new(now, started);
             Operator::new(actor_clock, seed, (nodes, wire), OPERATOR_INTERVAL, until)
                 .with_token(token)
@@ -251,14 +251,14 @@ impl Run {
                     .expect("the client's previous instance is still running")
                     .ended = Some(started);
             }
-            let place = Place { process, address: Address::Node };
+            let location = Location { process, address: Address::Node };
             let to = Target::Name { host: NAME.into(), port: PORTS[0].1 };
             let share = (member.at, shape.clients);
             let mut config = ClientConfig::new(self.work.clone(), late, share, shape.lanes, to);
             let name = member.name();
             (config.wire, config.credentials) = (self.wire(), self.credentials(&name));
             config.http2 = shape.http2;
-            let machine = self.world.add_machine(place, &name, |seed, now| {
+            let machine = self.world.add_machine(location, &name, |seed, now| {
                 Client::new(ActorClock::new(now, started), seed, config)
             });
             self.enable_tls_client(machine);

@@ -4,7 +4,7 @@ use super::{Instance, Run, at};
 use crate::actors::ActorClock;
 use crate::case::{DiskFault, Fault, Member};
 use crate::disk::Disk;
-use crate::kernel::{MachineId, Place, ProcessId};
+use crate::kernel::{Location, MachineId, ProcessId};
 use crate::sometimes;
 use core::ops::Range;
 use core::time::Duration;
@@ -103,8 +103,8 @@ impl Run {
             self.case.shape.selects(who, member).then_some((when, *how))
         });
         let (faults, started) = (faults.collect(), self.world.now());
-        let place = Place { process, address: Recipient::Storage.address() };
-        let writer = self.world.add_machine(place, &format!("{name}/disk"), |_, now| Writer {
+        let location = Location { process, address: Recipient::Storage.address() };
+        let writer = self.world.add_machine(location, &format!("{name}/disk"), |_, now| Writer {
             io: Io::default(),
             clock: ActorClock::new(now, started),
             disk: disk.clone(),

@@ -7,7 +7,7 @@
 use super::Run;
 use super::boot::{NAME, PORTS, SERVICE};
 use crate::case::{Case, Link, Load, Member, Role, Shape, Span};
-use crate::kernel::{MachineId, Place, Trace};
+use crate::kernel::{Location, MachineId, Trace};
 use bytes::{Buf as _, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -120,8 +120,8 @@ impl Distance {
 impl Run {
     fn add_end(&mut self, member: Member, end: End) -> MachineId {
         let process = self.world.process(member);
-        let place = Place { process, address: Address::Node };
-        self.world.add_machine(place, &format!("{}'s end", member.name()), |_, _| end)
+        let location = Location { process, address: Address::Node };
+        self.world.add_machine(location, &format!("{}'s end", member.name()), |_, _| end)
     }
 
     fn advance_unchecked(&mut self, lasts: Duration) {

@@ -4,7 +4,7 @@ use super::Run;
 use super::boot::{NAME, PORTS};
 use crate::actors::tcp::Opening;
 use crate::case::TcpWay;
-use crate::kernel::{MachineId, Place, ProcessId};
+use crate::kernel::{Location, MachineId, ProcessId};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Limits;
@@ -63,11 +63,11 @@ impl Run {
         };
         let handshake_timeout = Duration::from_secs(30);
         let limits = Arc::new(Limits { handshake_timeout, ..(*self.limits()).clone() });
-        let place = Place { process, address: Address::Worker(WorkerId(number)) };
+        let location = Location { process, address: Address::Worker(WorkerId(number)) };
         let name = format!("{}/forward-{id}", self.client_of(id).name());
         let machine = self
             .world
-            .add_machine(place, &name, |seed, _| Forwarder::new(options, seed.clone(), limits));
+            .add_machine(location, &name, |seed, _| Forwarder::new(options, seed.clone(), limits));
         self.enable_tls_client(machine);
         let to = SocketAddr::new(self.client_of(id).ip(), 10_000 + number);
         self.world.listen(to, Port::Proxy, vec![machine]);

@@ -1,7 +1,7 @@
 //! The receiver of the webhook, in a case whose nodes keep a history.
 
 use super::Run;
-use crate::kernel::{MachineId, Place, ProcessId};
+use crate::kernel::{Location, MachineId, ProcessId};
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::host::{self, App, Event, Io, Raw};
@@ -65,9 +65,10 @@ impl App for Outgoing {
 impl Run {
     /// Starts the sender of the webhook for the control plane `node`.
     pub(super) fn start_webhook(&mut self, process: ProcessId, name: &str, node: MachineId) {
-        let place = Place { process, address: Recipient::Webhook.address() };
-        let sender =
-            self.world.add_machine(place, &format!("{name}/webhook"), |_, _| Outgoing::default());
+        let location = Location { process, address: Recipient::Webhook.address() };
+        let sender = self
+            .world
+            .add_machine(location, &format!("{name}/webhook"), |_, _| Outgoing::default());
         self.webhook_senders.push((node, sender));
     }
 

@@ -5,7 +5,7 @@ use super::boot::PORTS;
 use crate::actors::{ActorClock, Browsers, PageLoad};
 use crate::case::Role;
 use crate::draw::Draw as _;
-use crate::kernel::{Place, ProcessId};
+use crate::kernel::{Location, ProcessId};
 use crate::login;
 use core::net::SocketAddr;
 use core::time::Duration;
@@ -66,8 +66,8 @@ impl Run {
     /// Starts a node's client of the provider, if the case has login.
     pub(super) fn start_login(&mut self, process: ProcessId, name: &str) {
         if self.case.shape.has_login() {
-            let place = Place { process, address: Recipient::Login.address() };
-            self.world.add_machine(place, &format!("{name}/login"), |seed: &Seed, _| {
+            let location = Location { process, address: Recipient::Login.address() };
+            self.world.add_machine(location, &format!("{name}/login"), |seed: &Seed, _| {
                 ProviderClient {
                     io: Io::default(),
                     dice: seed.clone().roll(),
@@ -86,8 +86,8 @@ impl Run {
         let nodes = nodes.map(|node| SocketAddr::new(node.ip(), PORTS[0].1)).collect();
         let (wire, started) = (self.wire(), self.world.now());
         let lasts = self.case.heal.0 + login::LIFETIME;
-        let place = Place { process, address: Address::Worker(WorkerId(1)) };
-        let machine = self.world.add_machine(place, "browsers", |seed, now| {
+        let location = Location { process, address: Address::Worker(WorkerId(1)) };
+        let machine = self.world.add_machine(location, "browsers", |seed, now| {
             Browsers::new(ActorClock::new(now, started), seed, (nodes, wire), lasts)
         });
         self.browsers = Some(self.enable_tls_client(machine));

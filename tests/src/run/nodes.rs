@@ -4,7 +4,7 @@ use super::Run;
 use super::boot::PORTS;
 use crate::case::{Fault, Join, Member, Role};
 use crate::gossip::{GENERATION, Order, Peer};
-use crate::kernel::{MachineId, Place, ProcessId};
+use crate::kernel::{Location, MachineId, ProcessId};
 use core::net::SocketAddr;
 use pico_core::Seed;
 use pico_core::gossip::{self, METADATA_PROGRAM, NodeId};
@@ -35,9 +35,9 @@ impl Run {
         config.token_ports = tokens;
         config.storage = storage;
         let shape = &self.case.shape;
-        let place = Place { process, address: Address::Node };
+        let location = Location { process, address: Address::Node };
         let mut restored = None;
-        let mut machines = vec![self.world.add_machine(place, name, |seed, now| {
+        let mut machines = vec![self.world.add_machine(location, name, |seed, now| {
             let mut node = ControlPlane::new(now, &config, seed);
             restored = node.take_revocation_update();
             node
@@ -46,9 +46,9 @@ impl Run {
             self.world.send(verifier, Message::Verifier(update));
         }
         for id in (0..config.workers).map(WorkerId) {
-            let place = Place { process, address: Address::Worker(id) };
+            let location = Location { process, address: Address::Worker(id) };
             let make = |seed: &Seed, now| Worker::new(now, id, &config, seed);
-            machines.push(self.world.add_machine(place, &format!("{name}/{}", id.0), make));
+            machines.push(self.world.add_machine(location, &format!("{name}/{}", id.0), make));
         }
         // A node of another cluster that reuses the address does not accept clients or agents.
         let opens = |port| !foreign && (port != Port::Upstream || shape.takes_agents(member));
@@ -122,9 +122,9 @@ impl Run {
         foreign: bool,
     ) -> MachineId {
         let settings = self.gossip_settings(member, name, foreign);
-        let place = Place { process, address: Address::Node };
+        let location = Location { process, address: Address::Node };
         let make = |seed: &Seed, now| Peer::new(gossip::Machine::new(now, settings, seed));
-        let machine = self.world.add_machine(place, name, make);
+        let machine = self.world.add_machine(location, name, make);
         self.world.listen(gossip_addr(member), Port::Gossip, vec![machine]);
         self.world.bind(gossip_addr(member), machine);
         self.world.set_cluster_keys(machine, &self.keys(foreign), cluster(foreign));

@@ -1,7 +1,7 @@
 //! Answers a node's DNS lookups for custom domains.
 
 use super::Run;
-use crate::kernel::{Place, ProcessId};
+use crate::kernel::{Location, ProcessId};
 use pico_core::host::{App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::host::Recipient;
@@ -50,8 +50,8 @@ impl App for Resolver {
 impl Run {
     /// Starts the resolver of a node.
     pub(super) fn start_resolver(&mut self, process: ProcessId, name: &str) {
-        let place = Place { process, address: Recipient::Resolver.address() };
+        let location = Location { process, address: Recipient::Resolver.address() };
         let make = |seed: &Seed, _| Resolver { io: Io::default(), dice: seed.clone().roll() };
-        self.world.add_machine(place, &format!("{name}/resolver"), make);
+        self.world.add_machine(location, &format!("{name}/resolver"), make);
     }
 }

@@ -6,7 +6,7 @@ use crate::actors::ActorClock;
 use crate::actors::tcp::{Opening, Plans, TcpOutcome, TcpPeer, TcpRecord, opening};
 use crate::case::{Kind, Member, Role, TcpWay};
 use crate::draw::Draw as _;
-use crate::kernel::{MachineId, Place, ProcessId};
+use crate::kernel::{Location, MachineId, ProcessId};
 use crate::rules::{Visit, Visitor, host_name, proxied_address};
 use core::net::{IpAddr, SocketAddr};
 use pico_core::Seed;
@@ -86,7 +86,7 @@ impl Run {
         let (plans, started) = (self.tcp_plans(), self.world.now());
         let sick = self.sick_periods(member);
         let make = |_: &Seed, now| TcpPeer::service(plans, ActorClock::new(now, started), sick);
-        let machine = self.world.add_machine(place(process), &name(member), make);
+        let machine = self.world.add_machine(location(process), &name(member), make);
         self.world.listen(SocketAddr::new(member.ip(), TCP_SERVICE), Port::Proxy, vec![machine]);
         self.tcp_machines.push((member, machine));
     }
@@ -103,7 +103,7 @@ impl Run {
         };
         let openings = ids.map(open).collect();
         let plans = self.tcp_plans();
-        let machine = self.world.add_machine(place(process), &name(member), |_, now| {
+        let machine = self.world.add_machine(location(process), &name(member), |_, now| {
             TcpPeer::client(plans, ActorClock::new(now, started), openings, load.every.0)
         });
         self.enable_tls_client(machine);
@@ -220,8 +220,8 @@ fn fixed_port(ip: IpAddr, endpoint: usize) -> SocketAddr {
     SocketAddr::new(ip, 9_000 + u16::try_from(endpoint).expect("there are few endpoints"))
 }
 
-const fn place(process: ProcessId) -> Place {
-    Place { process, address: Address::Worker(WorkerId(0)) }
+const fn location(process: ProcessId) -> Location {
+    Location { process, address: Address::Worker(WorkerId(0)) }
 }
 
 fn name(member: Member) -> String {

@@ -2,7 +2,7 @@
 
 use super::{Run, at};
 use crate::case::{Member, Role};
-use crate::kernel::{MachineId, Place, ProcessId, START_UNIX_SECS};
+use crate::kernel::{Location, MachineId, ProcessId, START_UNIX_SECS};
 use core::time::Duration;
 use pico_core::agent;
 use pico_core::gossip::Key;
@@ -39,9 +39,9 @@ impl Run {
         let keys = [KEY].into_iter().collect();
         let ports = PORTS.map(|(name, port)| AuthPort::ready(name, port, &keys));
         let workers = self.case.shape.workers;
-        let place = Place { process, address: Address::Verifier };
+        let location = Location { process, address: Address::Verifier };
         let make = |_: &_, now| Verifier::offline(now, ports.to_vec(), workers);
-        let verifier = self.world.add_machine(place, &format!("{name}/verifier"), make);
+        let verifier = self.world.add_machine(location, &format!("{name}/verifier"), make);
         (Some(verifier), PORTS.map(|(_, port)| port).into())
     }
 

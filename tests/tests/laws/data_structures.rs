@@ -7,7 +7,7 @@ use pico_core::host::{Action, Interest};
 use pico_core::id::WorkerId;
 use pico_core::id::{ConnIds, ConnMap, InstanceId, Side};
 use pico_core::routing::{
-    Change, EndpointId, Failure, Loads, PeerHealth, Place, Routes, Tried, Upstream, choose,
+    Change, EndpointId, FailedAttempt, Failure, Loads, PeerHealth, Routes, Target, Upstream, choose,
 };
 use pico_core::{Agenda, Instant, Outbox, Seed, Timers};
 use proptest::prelude::*;
@@ -133,7 +133,7 @@ proptest! {
         changes in prop::collection::vec((0_u8..6, 0_u8..4, any::<bool>()), 0..60),
     ) {
         let mut ids = ConnIds::new(Side::Accepted);
-        let place = |conn| Place::Tunnel { worker: WorkerId(0), conn };
+        let place = |conn| Target::Tunnel { worker: WorkerId(0), conn };
         let places: Vec<_> = (0..4).map(|_| place(ids.issue())).collect();
         let mut routes = Routes::new();
         let mut model: BTreeMap<u8, Vec<u8>> = BTreeMap::new();
@@ -163,7 +163,7 @@ proptest! {
 
 #[test]
 fn routing_table_iterates_in_name_order_from_any_cursor() {
-    let upstream = Upstream { place: Place::Node(InstanceId(1)), weight: 1 };
+    let upstream = Upstream { place: Target::Node(InstanceId(1)), weight: 1 };
     let names = (0..10_000_u64).map(|at| format!("e-{}", at * 617_933 % 10_000));
     let names: Vec<EndpointId> = names.map(|name| name.parse().unwrap()).collect();
     let mut routes = Routes::new();
@@ -233,8 +233,8 @@ fn upstreams(count: u32) -> Vec<Upstream> {
     let mut ids = ConnIds::new(Side::Accepted);
     (0..count)
         .map(|_| {
-            let place = Place::Tunnel { worker: WorkerId(0), conn: ids.issue() };
-            Upstream { place, weight: 1 }
+            let target = Target::Tunnel { worker: WorkerId(0), conn: ids.issue() };
+            Upstream { place: target, weight: 1 }
         })
         .collect()
 }
@@ -264,7 +264,7 @@ fn less_loaded_of_two_upstreams_is_chosen() {
 fn upstream_load_is_doubled_if_remote_and_divided_by_weight() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
-    two[1].place = Place::Node(InstanceId(1));
+    two[1].place = Target::Node(InstanceId(1));
     let loads = Loads::new();
     let first = |two: &[Upstream], dice: &mut _| {
         (0..50)
@@ -281,14 +281,14 @@ fn unhealthy_nodes_are_a_last_resort_and_tried_or_unknown_ones_are_skipped() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let loads = Loads::new();
-    two[0].place = Place::Node(InstanceId(1));
+    two[0].place = Target::Node(InstanceId(1));
     for standing in [PeerHealth::Suspect, PeerHealth::Leaving] {
         let known = |instance| (instance == InstanceId(1)).then_some(standing);
         for _ in 0..20 {
             let chosen = choose(&two, &loads, known, None, &mut dice).unwrap();
             assert_eq!(chosen.place, two[1].place);
         }
-        let tried = Some(Tried { place: two[1].place, failure: Failure::Unreached });
+        let tried = Some(FailedAttempt { place: two[1].place, failure: Failure::Unreached });
         assert_eq!(choose(&two, &loads, known, tried, &mut dice).unwrap().place, two[0].place);
         assert!(choose(&two[1..], &loads, known, tried, &mut dice).is_none());
     }
@@ -303,17 +303,17 @@ fn retry_uses_the_same_node_only_with_several_upstreams_and_no_healthy_alternati
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let loads = Loads::new();
-    (two[0].place, two[1].place) = (Place::Node(InstanceId(1)), Place::Node(InstanceId(2)));
-    let place = two[0].place;
+    (two[0].place, two[1].place) = (Target::Node(InstanceId(1)), Target::Node(InstanceId(2)));
+    let target = two[0].place;
     let mut chosen = |two: &[Upstream], failure, first, second| {
         let known = |instance| Some(if instance == InstanceId(1) { first } else { second });
-        let tried = Some(Tried { place, failure });
+        let tried = Some(FailedAttempt { place: target, failure });
         choose(two, &loads, known, tried, &mut dice).map(|upstream| upstream.place)
     };
     assert_eq!(chosen(&two[..1], Lost, Alive, Alive), None, "the node's only upstream failed");
     two[0].weight = 2;
-    assert_eq!(chosen(&two[..1], Lost, Alive, Alive), Some(place));
-    assert_eq!(chosen(&two, Lost, Alive, Suspect), Some(place));
+    assert_eq!(chosen(&two[..1], Lost, Alive, Alive), Some(target));
+    assert_eq!(chosen(&two, Lost, Alive, Suspect), Some(target));
     assert_eq!(chosen(&two, Lost, Alive, Alive), Some(two[1].place));
     assert_eq!(
         chosen(&two, Stale, Alive, Suspect),
@@ -334,18 +334,18 @@ fn retry_uses_an_unreachable_node_only_without_an_alternative() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let loads = Loads::new();
-    (two[0].place, two[1].place) = (Place::Node(InstanceId(1)), Place::Node(InstanceId(2)));
-    let place = two[0].place;
+    (two[0].place, two[1].place) = (Target::Node(InstanceId(1)), Target::Node(InstanceId(2)));
+    let target = two[0].place;
     let mut chosen = |two: &[Upstream], failure, first, second| {
         let known = |instance| if instance == InstanceId(1) { first } else { second };
-        let tried = Some(Tried { place, failure });
+        let tried = Some(FailedAttempt { place: target, failure });
         choose(two, &loads, known, tried, &mut dice).map(|upstream| upstream.place)
     };
     // After its link has failed, the node counts as suspect.
-    assert_eq!(chosen(&two[..1], Unreached, Some(Suspect), None), Some(place));
+    assert_eq!(chosen(&two[..1], Unreached, Some(Suspect), None), Some(target));
     assert_eq!(
         chosen(&two, Unreached, Some(Suspect), None),
-        Some(place),
+        Some(target),
         "the other node is unknown"
     );
     assert_eq!(chosen(&two, Unreached, Some(Suspect), Some(Leaving)), Some(two[1].place));
@@ -354,7 +354,7 @@ fn retry_uses_an_unreachable_node_only_without_an_alternative() {
         assert_eq!(chosen(&two[..1], failure, Some(Suspect), None), None, "{failure:?}");
     }
     let tunnel = upstreams(1);
-    let tried = Some(Tried { place: tunnel[0].place, failure: Unreached });
+    let tried = Some(FailedAttempt { place: tunnel[0].place, failure: Unreached });
     assert!(choose(&tunnel, &loads, nobody, tried, &mut dice).is_none(), "a tunnel is not retried");
 }
 
@@ -363,7 +363,7 @@ fn healthy_remote_node_is_preferred_over_a_busy_local_tunnel() {
     let mut two = upstreams(2);
     let mut dice = Seed::from_u64(1).roll();
     let mut loads = Loads::new();
-    two[0].place = Place::Node(InstanceId(1));
+    two[0].place = Target::Node(InstanceId(1));
     loads.begin(two[1].place);
     loads.begin(two[1].place);
     for _ in 0..20 {

@@ -16,7 +16,7 @@ use pico_core::id::{InstanceId, WorkerId};
 use pico_core::internal::records::Kind;
 use pico_core::internal::server::ToNode;
 use pico_core::node::Message;
-use pico_core::routing::{Change, Place, PublicUrl, Upstream};
+use pico_core::routing::{Change, PublicUrl, Target, Upstream};
 use pico_core::server::Settings;
 use serde_json::Value;
 use std::time::Duration;
@@ -526,7 +526,7 @@ fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_withou
 fn endpoint_limit_counts_older_tunnels_other_nodes_and_handshakes() {
     let rig = &mut node(0, &[Port::Admin]);
     let older = online(rig, "acme-a", "-");
-    let remote = Upstream { place: Place::Node(InstanceId(9)), weight: 1 };
+    let remote = Upstream { place: Target::Node(InstanceId(9)), weight: 1 };
     let change = ToNode::Changed(Change::Put("acme-b".parse().unwrap(), remote).into());
     rig.write_to(Address::Node, Message::Node(change));
     ok(rig, "PATCH /tenants/acme", r#"{"limits": {"endpoints": 3}}"#);

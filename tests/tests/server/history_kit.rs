@@ -7,7 +7,7 @@ use pico_core::internal::history::{
     Options, Outcome, PeerState, TunnelChange, Window,
 };
 use pico_core::internal::records::{Kind, Record};
-use pico_core::routing::{EndpointId, Place};
+use pico_core::routing::{EndpointId, Target};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Machine as _, Seed};
 use serde_json::{Value, json};
@@ -31,7 +31,7 @@ pub(crate) struct Net {
     /// The number of writes to the records of endpoints.
     pub(crate) writes: usize,
     pub(crate) events: Vec<pico_core::event::Event>,
-    tunnels: BTreeMap<(String, Place), usize>,
+    tunnels: BTreeMap<(String, Target), usize>,
     ids: ConnIds,
 }
 
@@ -42,7 +42,7 @@ pub(crate) struct Member {
 }
 
 /// A tunnel's node, endpoint and connection.
-pub(crate) type Tunnel = (usize, String, Place);
+pub(crate) type Tunnel = (usize, String, Target);
 
 /// Returns an agent at the address 192.0.2.`instance`, whose token's subject is its name.
 pub(crate) fn agent(name: &str, instance: u8) -> Agent {
@@ -95,16 +95,16 @@ impl Net {
     }
 
     pub(crate) fn open_with(&mut self, node: usize, endpoint: &str, how: TunnelChange) -> Tunnel {
-        let place = Place::Tunnel { worker: WorkerId(0), conn: self.ids.issue() };
-        let tunnel = (node, endpoint.to_owned(), place);
-        self.tunnels.insert((endpoint.into(), place), node);
+        let target = Target::Tunnel { worker: WorkerId(0), conn: self.ids.issue() };
+        let tunnel = (node, endpoint.to_owned(), target);
+        self.tunnels.insert((endpoint.into(), target), node);
         self.change(&tunnel, how);
         self.route(endpoint);
         tunnel
     }
 
-    pub(crate) fn change(&mut self, (node, endpoint, place): &Tunnel, change: TunnelChange) {
-        self.input(*node, Input::Observed(Observation::Tunnel(id(endpoint), *place, change)));
+    pub(crate) fn change(&mut self, (node, endpoint, target): &Tunnel, change: TunnelChange) {
+        self.input(*node, Input::Observed(Observation::Tunnel(id(endpoint), *target, change)));
     }
 
     pub(crate) fn close(&mut self, tunnel: &Tunnel, cause: Cause) {

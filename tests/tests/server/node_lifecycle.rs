@@ -7,7 +7,7 @@ use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::server::ToNode;
 use pico_core::log_event::{Departure, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
-use pico_core::routing::{Change, Place, Upstream};
+use pico_core::routing::{Change, Target, Upstream};
 use pico_core::server::{Membership, Settings};
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::case::{Case, Fault, Load, Shape, Span, Traffic};
@@ -24,9 +24,9 @@ fn tell(node: &mut ControlPlane, letter: Message) -> Vec<Action<Message>> {
 }
 
 fn a_tunnel() -> Message {
-    let place = Place::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
+    let target = Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
     Message::Node(ToNode::Changed(
-        Change::Put("web".parse().expect("a name"), Upstream { place, weight: 1 }).into(),
+        Change::Put("web".parse().expect("a name"), Upstream { place: target, weight: 1 }).into(),
     ))
 }
 

@@ -13,7 +13,7 @@ use pico_core::internal::certificates::{AcmeReport, CertificateUpdate, Row};
 use pico_core::internal::history::{Cause, Input, Observation, TunnelChange};
 use pico_core::internal::server::ToNode;
 use pico_core::node::Message;
-use pico_core::routing::Place;
+use pico_core::routing::Target;
 use pico_core::rpc;
 use serde_json::Value;
 use std::time::Duration;
@@ -45,10 +45,10 @@ fn observe(rig: &mut Rig, what: Observation) {
 
 /// Records a tunnel of `subject` that has closed for `cause`.
 fn record(rig: &mut Rig, endpoint: &str, subject: &str, cause: Cause) {
-    let place = Place::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
+    let target = Target::Tunnel { worker: WorkerId(0), conn: ConnIds::new(Side::Accepted).issue() };
     for change in [TunnelChange::Opened(agent(subject, 1), None, None), TunnelChange::Closed(cause)]
     {
-        observe(rig, Observation::Tunnel(id(endpoint), place, change));
+        observe(rig, Observation::Tunnel(id(endpoint), target, change));
     }
 }
 

@@ -13,7 +13,7 @@ use pico_core::id::{StreamId, WorkerId};
 use pico_core::internal::server::ToNode;
 use pico_core::node::Message;
 use pico_core::quotas::{Quota, Quotas};
-use pico_core::routing::{Change, Place, Upstream};
+use pico_core::routing::{Change, Target, Upstream};
 use pico_core::rpc::{Reset, StreamEvent};
 use pico_core::server::Settings;
 use pico_core::{Machine as _, Reason};
@@ -44,12 +44,12 @@ impl Site {
         site
     }
 
-    fn place(&self) -> Place {
-        Place::Tunnel { worker: WorkerId(0), conn: self.agent.at.1 }
+    fn target(&self) -> Target {
+        Target::Tunnel { worker: WorkerId(0), conn: self.agent.at.1 }
     }
 
     fn add(&mut self, endpoints: impl Iterator<Item = String>) {
-        let upstream = Upstream { place: self.place(), weight: 1 };
+        let upstream = Upstream { place: self.target(), weight: 1 };
         for endpoint in endpoints {
             self.tell(ToNode::Changed(Change::Put(endpoint.parse().unwrap(), upstream).into()));
         }
@@ -158,8 +158,8 @@ fn traffic_status_distinguishes_dead_slow_and_failing_services() {
     let stream = site.called();
     site.pass(2 * SECOND);
     site.say(stream, head(200, true));
-    let (endpoint, place) = ("paused".parse().unwrap(), site.place());
-    site.tell(ToNode::AgentState { endpoint, place, state: AgentState::Paused });
+    let (endpoint, target) = ("paused".parse().unwrap(), site.target());
+    site.tell(ToNode::AgentState { endpoint, target, state: AgentState::Paused });
 
     let all = site.get("/status/traffic");
     assert_eq!(column(&all["attention"], "endpoint"), json!(["broken", "dead", "paused", "slow"]));
@@ -329,8 +329,8 @@ fn old_traffic_statistics_leave_the_query_window_and_then_expire() {
 fn requests_for_unknown_endpoints_evict_no_real_statistics_or_traces() {
     let mut site = Site::new(&["a", "gone"]);
     site.fail("a", "real");
-    let place = site.place();
-    site.tell(ToNode::Changed(Change::Remove("gone".parse().unwrap(), place).into()));
+    let target = site.target();
+    site.tell(ToNode::Changed(Change::Remove("gone".parse().unwrap(), target).into()));
     site.pass(10 * SECOND);
     site.send("gone", "offline");
     for number in 0..10_500 {
@@ -352,10 +352,10 @@ fn tenant_with_many_endpoints_evicts_no_traces_of_another() {
     let mut site = Site::new(&["a"]);
     site.add((0..100).map(|number| format!("b-{number}")));
     (0..150).for_each(|number| site.fail("a", &format!("a{number}")));
-    let place = site.place();
+    let target = site.target();
     for number in 0..100 {
         let name = format!("b-{number}");
-        site.tell(ToNode::Changed(Change::Remove(name.parse().unwrap(), place).into()));
+        site.tell(ToNode::Changed(Change::Remove(name.parse().unwrap(), target).into()));
         site.pass(Duration::ZERO);
         (0..100).for_each(|_| site.send(&name, "b"));
     }

@@ -19,10 +19,10 @@ impl ListenerItem {
     /// Returns the entry of a required key, or reports that the key is missing.
     pub(super) fn require(&self, name: &str, errors: &mut ConfigErrors) -> Option<&Entry> {
         let entry = self.entries.iter().rfind(|entry| entry.name == name);
-        let place = self.location(self.at);
+        let location = self.location(self.at);
         errors.take(
             entry.ok_or_else(|| {
-                format!("{place}: this listener is missing the required key {name}")
+                format!("{location}: this listener is missing the required key {name}")
             }),
         )
     }

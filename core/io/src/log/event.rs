@@ -5,7 +5,7 @@ use super::outage::{describe_outage, millis, mtu_hint, refusal};
 use pico_core::Reason;
 use pico_core::host::Port;
 use pico_core::log_event::{Departure, DisconnectReason, LogEvent, Request};
-use pico_core::routing::Place;
+use pico_core::routing::Target;
 use std::fmt::Display;
 use std::net::SocketAddr;
 use tracing::{error, field, info, warn};
@@ -247,7 +247,7 @@ fn request_event(request: &Request) {
         bytes_out = request.bytes_out,
         first_ms = request.first.map(millis),
         took_ms = millis(request.took),
-        upstream = request.upstream.map(|at| place(at, request.node.as_deref())),
+        upstream = request.upstream.map(|at| target(at, request.node.as_deref())),
         "request"
     );
 }
@@ -269,11 +269,11 @@ fn describe_link_failure(why: DisconnectReason) -> String {
 
 /// Formats a request's target as the status API does: a tunnel by its ID, and a node by its name
 /// or, if the node is gone, by its instance ID.
-fn place(place: Place, node: Option<&str>) -> String {
-    match (place, node) {
-        (Place::Tunnel { worker, conn }, _) => format!("tunnel {}-{}", worker.0, conn.number()),
-        (Place::Node(_), Some(name)) => format!("node {name}"),
-        (Place::Node(instance), None) => format!("node {:016x}", instance.0),
+fn target(target: Target, node: Option<&str>) -> String {
+    match (target, node) {
+        (Target::Tunnel { worker, conn }, _) => format!("tunnel {}-{}", worker.0, conn.number()),
+        (Target::Node(_), Some(name)) => format!("node {name}"),
+        (Target::Node(instance), None) => format!("node {:016x}", instance.0),
     }
 }
 

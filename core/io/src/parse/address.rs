@@ -25,11 +25,11 @@ pub fn service(addr: &str) -> Result<(Service, bool), String> {
         let wrong = || format!("expected a port from 1 to 65535, not {addr:?}");
         (("localhost".to_owned(), port.ok_or_else(wrong)?), false)
     } else {
-        let (place, path, tls) = split_tls(addr, &["http"])?;
+        let (authority, path, tls) = split_tls(addr, &["http"])?;
         if !path.is_empty() {
             return Err(format!("expected an address without a path, not {addr:?}"));
         }
-        (place, tls)
+        (authority, tls)
     };
     Ok((Service { host, port }, tls))
 }
@@ -97,24 +97,24 @@ pub fn split_tls<'a>(text: &'a str, schemes: &[&str]) -> Result<(HostPort, &'a s
             _ => (text, None, false),
         },
     };
-    let (place, path) = split_path(rest, port).map_err(|why| {
+    let (authority, path) = split_path(rest, port).map_err(|why| {
         // Check whether the address lacks only a port, which a scheme would have implied.
         let lacks = port.is_none() && split_path(rest, Some(443)).is_ok();
         if lacks { format!("{why}; add a port, or write https://{rest}") } else { why }
     })?;
-    Ok((place, path, tls))
+    Ok((authority, path, tls))
 }
 
 /// Splits the part of a URL after the scheme into host, port and path.
 fn split_path(text: &str, port: Option<u16>) -> Result<(HostPort, &str), String> {
     let (authority, path) = text.split_at(text.find('/').unwrap_or(text.len()));
     let path = if path == "/" { "" } else { path };
-    Ok((place(authority, port)?, path))
+    Ok((parse_authority(authority, port)?, path))
 }
 
 /// Parses `host:port`. An IPv6 address must be in brackets. The port is optional if there is a
 /// `default`.
-pub fn place(text: &str, default: Option<u16>) -> Result<HostPort, String> {
+pub fn parse_authority(text: &str, default: Option<u16>) -> Result<HostPort, String> {
     if text.contains('@') {
         return Err(HAS_USERINFO.into());
     }
@@ -143,20 +143,20 @@ mod tests {
 
     #[test]
     fn service_address_is_a_port_a_host_and_port_or_a_url() {
-        let place = |addr| service(addr).map(|(service, _)| (service.host, service.port));
+        let authority = |addr| service(addr).map(|(service, _)| (service.host, service.port));
         let local = |host: &str, port| Ok((host.to_owned(), port));
-        assert_eq!(place("3000"), local("localhost", 3000));
-        assert_eq!(place(":3000"), local("localhost", 3000));
-        assert_eq!(place("HTTPS://web"), local("web", 443));
-        assert_eq!(place("10.0.0.1:80"), local("10.0.0.1", 80));
-        assert_eq!(place("[::1]:80"), local("::1", 80));
-        assert_eq!(place("http://web"), local("web", 80));
-        assert_eq!(place("http://web:81/"), local("web", 81));
-        assert_eq!(place("https://web"), local("web", 443));
-        assert_eq!(place("unix:80"), local("unix", 80));
-        assert!(place("$PORT").unwrap_err().ends_with("${PORT}"));
+        assert_eq!(authority("3000"), local("localhost", 3000));
+        assert_eq!(authority(":3000"), local("localhost", 3000));
+        assert_eq!(authority("HTTPS://web"), local("web", 443));
+        assert_eq!(authority("10.0.0.1:80"), local("10.0.0.1", 80));
+        assert_eq!(authority("[::1]:80"), local("::1", 80));
+        assert_eq!(authority("http://web"), local("web", 80));
+        assert_eq!(authority("http://web:81/"), local("web", 81));
+        assert_eq!(authority("https://web"), local("web", 443));
+        assert_eq!(authority("unix:80"), local("unix", 80));
+        assert!(authority("$PORT").unwrap_err().ends_with("${PORT}"));
         for wrong in ["", "0", "70000", "web", "http://web/x", "https//web", "ftp://web", "a@b:1"] {
-            assert!(place(wrong).is_err(), "{wrong:?}");
+            assert!(authority(wrong).is_err(), "{wrong:?}");
         }
     }
 }

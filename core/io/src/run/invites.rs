@@ -2,7 +2,7 @@
 
 use crate::config::Server;
 use crate::config::private_ca::read_certificates;
-use crate::parse::address::{format_host_port, place};
+use crate::parse::address::{format_host_port, parse_authority};
 use crate::parse::invite::{self, PROXY_URL, PUBLIC_URL, ROOT_CA, TOKEN, URL};
 use crate::sys::thread::lock;
 use pico_core::host::Port;
@@ -96,7 +96,7 @@ impl Listener {
             let is_name = host.bytes().all(|it| it.is_ascii_alphanumeric() || b"-._".contains(&it));
             is_name && host.len() <= NAME_MAX || host.parse::<IpAddr>().is_ok()
         };
-        let asked = place(header, Some(1)).ok().map(|(host, _)| host).filter(is_host);
+        let asked = parse_authority(header, Some(1)).ok().map(|(host, _)| host).filter(is_host);
         let mut names = self.names.iter().flatten();
         let is_certified = |host: &String| {
             let wildcard = host.split_once('.').map(|(_, parent)| format!("*.{parent}"));

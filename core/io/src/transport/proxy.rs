@@ -51,17 +51,19 @@ impl Proxy {
         if let Some(other) = SOCKS_SCHEMES.iter().find(|other| scheme.eq_ignore_ascii_case(other)) {
             return Err(format!("{other}:// proxies are not supported: {EXPECTED}"));
         }
-        let (user, place) = match rest.rsplit_once('@') {
-            Some((user, place)) => (Some(user), place),
+        let (user, authority) = match rest.rsplit_once('@') {
+            Some((user, authority)) => (Some(user), authority),
             None => (None, rest),
         };
         let tls = scheme.eq_ignore_ascii_case("https");
         let usual = if tls { 443 } else { 80 };
-        let place = address::place(place.strip_suffix('/').unwrap_or(place), Some(usual)).ok();
+        let authority =
+            address::parse_authority(authority.strip_suffix('/').unwrap_or(authority), Some(usual))
+                .ok();
         let fine = |byte: u8| byte.is_ascii_alphanumeric() || b"-._:".contains(&byte);
-        let place = place.filter(|(host, _)| host.bytes().all(fine));
-        let place = place.filter(|_| tls || scheme.eq_ignore_ascii_case("http"));
-        let (host, port) = place.ok_or(EXPECTED)?;
+        let authority = authority.filter(|(host, _)| host.bytes().all(fine));
+        let authority = authority.filter(|_| tls || scheme.eq_ignore_ascii_case("http"));
+        let (host, port) = authority.ok_or(EXPECTED)?;
         let user = user.filter(|user| !user.is_empty()).map(|user| {
             let colon = if user.contains(':') { "" } else { ":" };
             percent_decode_str(user).chain(colon.bytes()).collect()

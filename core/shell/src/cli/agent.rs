@@ -149,10 +149,10 @@ fn curl_target(agent: &Agent) -> Option<String> {
     if server.port != defaults.upstream.port() || !server.prefix.is_empty() {
         return None;
     }
-    let place = format_host_port(&server.host, defaults.proxy.port());
+    let authority = format_host_port(&server.host, defaults.proxy.port());
     Some(match (agent.settings.wire, agent.root_cas()) {
-        (Wire::Plain | Wire::Cluster, _) => format!("http://{place}/"),
-        (Wire::Profile(_), None) => format!("https://{place}/"),
-        (Wire::Profile(_), Some(file)) => format!("--cacert {} https://{place}/", quoted(file)),
+        (Wire::Plain | Wire::Cluster, _) => format!("http://{authority}/"),
+        (Wire::Profile(_), None) => format!("https://{authority}/"),
+        (Wire::Profile(_), Some(file)) => format!("--cacert {} https://{authority}/", quoted(file)),
     })
 }

@@ -48,7 +48,7 @@ use pico_core::gossip::Key;
 use pico_io::config::{self as settings, Refusal};
 use pico_io::driver::process;
 use pico_io::log::{self, Logs};
-use pico_io::parse::address::place;
+use pico_io::parse::address::parse_authority;
 use pico_io::parse::file_name::{self, looks_secret};
 use pico_io::parse::invite::{MISPLACED, contains_invite};
 use pico_io::parse::suggest::alternatives;
@@ -288,7 +288,7 @@ fn without_secret(error: &clap::Error) -> Option<String> {
     // The shell splits a wrapped invite into arguments that cannot be recognized on their own.
     let has_invite = std::env::args_os().any(|word| contains_invite(&word.to_string_lossy()));
     let is_secret = |text: &str| {
-        looks_secret(text) && place(text, None).is_err()
+        looks_secret(text) && parse_authority(text, None).is_err()
             || has_invite && text.len() >= 16 && !text.starts_with('-')
     };
     if error.kind() == ErrorKind::ValueValidation && is_secret(&value) {

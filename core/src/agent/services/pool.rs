@@ -56,7 +56,7 @@ impl Pool {
     ) -> Option<ConnId> {
         let mut own = self.idle.iter().enumerate().filter(|(_, idle)| idle.backend == backend);
         let fits = |idle: &Idle| idle.client == request.client() && idle.peer == request.peer();
-        let (place, &Idle { conn, since, .. }) = own.clone().rfind(|(_, idle)| fits(idle))?;
+        let (index, &Idle { conn, since, .. }) = own.clone().rfind(|(_, idle)| fits(idle))?;
         seen.survived(now.since(own.next()?.1.since));
         // An in-process service never loses a request by closing an idle connection.
         let once =
@@ -64,7 +64,7 @@ impl Pool {
         if once && !seen.is_safe_to_reuse(now, now.since(since)) {
             return None;
         }
-        self.idle.remove(place);
+        self.idle.remove(index);
         Some(conn)
     }
 
@@ -83,8 +83,8 @@ impl Pool {
     /// Removes a connection from the pool. Returns `true` if it was idle, in which case closing it
     /// lets the service accept another connection.
     pub(super) fn remove_idle(&mut self, now: Instant, conn: ConnId) -> bool {
-        let Some(place) = self.idle.iter().position(|idle| idle.conn == conn) else { return false };
-        self.idle.remove(place);
+        let Some(index) = self.idle.iter().position(|idle| idle.conn == conn) else { return false };
+        self.idle.remove(index);
         self.backlog.record_idle_close(now);
         true
     }

@@ -19,7 +19,7 @@ use crate::basics::timers::Timers;
 use crate::basics::wall::Wall;
 use crate::cluster::records::{Kind, Record};
 use crate::interface::event::Event;
-use crate::routing::{AgentState, EndpointId, Place};
+use crate::routing::{AgentState, EndpointId, Target};
 
 /// The settings of the history.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -111,7 +111,7 @@ pub struct History {
 
 #[derive(Clone, Copy, Debug)]
 struct Tunnel {
-    place: Place,
+    target: Target,
     instance: u64,
     state: AgentState,
 }
@@ -180,11 +180,11 @@ impl History {
         match observation {
             Observation::Tunnel(endpoint, _, TunnelChange::Opened(agent, ..))
                 if self.store.deletions.is_straggler(by.now, &endpoint, &agent) => {}
-            Observation::Tunnel(endpoint, place, change) => {
+            Observation::Tunnel(endpoint, target, change) => {
                 let is_renewal = matches!(change, TunnelChange::Renewed(..));
                 let mut log = self.store.get(&endpoint).unwrap_or_default();
                 let by = Author { now: log.postdate(by.now), ..by };
-                if self.apply(by, &mut log, (&endpoint, place), change).is_some() {
+                if self.apply(by, &mut log, (&endpoint, target), change).is_some() {
                     self.put(&endpoint, log, is_renewal);
                 }
             }
@@ -208,7 +208,7 @@ impl History {
         &mut self,
         by: Author,
         log: &mut Log,
-        (endpoint, place): (&EndpointId, Place),
+        (endpoint, target): (&EndpointId, Target),
         mut change: TunnelChange,
     ) -> Option<()> {
         let epoch = self.epoch;
@@ -224,10 +224,10 @@ impl History {
             let instance = agent.instance;
             let tunnels = self.tunnels.entry(endpoint.clone()).or_default();
             tunnels.reserve_exact(1);
-            tunnels.push(Tunnel { place, instance, state: AgentState::Available });
+            tunnels.push(Tunnel { target, instance, state: AgentState::Available });
         }
         let tunnels = self.tunnels.get_mut(endpoint)?;
-        let tunnel = tunnels.iter_mut().find(|tunnel| tunnel.place == place)?;
+        let tunnel = tunnels.iter_mut().find(|tunnel| tunnel.target == target)?;
         let (instance, mut cause) = (tunnel.instance, None);
         match change {
             TunnelChange::Opened(agent, token, outage) => {
@@ -246,7 +246,7 @@ impl History {
             }
             TunnelChange::State(state) => tunnel.state = state,
             TunnelChange::Closed(why) => {
-                tunnels.retain(|tunnel| tunnel.place != place);
+                tunnels.retain(|tunnel| tunnel.target != target);
                 cause = Some(why);
             }
         }

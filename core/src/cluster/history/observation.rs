@@ -3,13 +3,13 @@
 use super::{Agent, Cause, Outage, Stranger};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::routing::{AgentState, EndpointId, Place};
+use crate::routing::{AgentState, EndpointId, Target};
 
 /// Something that happened to an agent's connection on this node.
 #[derive(Clone, Debug)]
 pub enum Observation {
     /// A tunnel that serves this endpoint has changed. Shortcuts are not reported.
-    Tunnel(EndpointId, Place, TunnelChange),
+    Tunnel(EndpointId, Target, TunnelChange),
     /// The node refused an agent whose token has a valid signature and covers the endpoint, or an
     /// agent that needs no token.
     Refused {

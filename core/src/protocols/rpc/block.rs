@@ -29,8 +29,8 @@ static METHODS: [Method; 9] = [
 
 /// Appends the header block of a request.
 pub(super) fn put_request(out: &mut Vec<u8>, head: &RequestHead) {
-    let place = METHODS.iter().position(|method| *method == head.method);
-    if let Some(code) = place.and_then(|place| u8::try_from(place + 1).ok()) {
+    let index = METHODS.iter().position(|method| *method == head.method);
+    if let Some(code) = index.and_then(|index| u8::try_from(index + 1).ok()) {
         out.push(code);
     } else {
         out.push(LITERAL);

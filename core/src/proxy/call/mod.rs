@@ -28,7 +28,7 @@ use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp;
-use crate::routing::{Place, RouteKey, Tried};
+use crate::routing::{FailedAttempt, RouteKey, Target};
 use credit::RelayCredit;
 use http::StatusCode;
 use retry::{Failed, reason_for_client};
@@ -50,7 +50,7 @@ pub(crate) struct Call {
     retried_after_loss: bool,
     /// Targets that would refuse the call again: agents that are paused or cannot reach their
     /// service, and targets that no longer serve the endpoint.
-    refused_at: Vec<Tried>,
+    refused_at: Vec<FailedAttempt>,
     /// The request body.
     upload: Body,
     /// The credit for the request body that is owed to the caller, if the caller is another node.
@@ -104,7 +104,7 @@ pub(crate) enum Action {
         /// The requested endpoint.
         endpoint: RouteKey,
         /// The previous failed attempt, if this is a retry.
-        tried: Option<Tried>,
+        tried: Option<FailedAttempt>,
         /// The request head.
         head: RequestHead,
         /// Whether the request has no body.
@@ -112,14 +112,14 @@ pub(crate) enum Action {
     },
     /// Send a stream event of this call to the callee, through the given target (a tunnel or
     /// another node).
-    ToCallee(Place, StreamEvent),
+    ToCallee(Target, StreamEvent),
     /// Remove the call from this target's count of calls in flight, which load balancing uses.
-    Leave(Place),
+    Leave(Target),
     /// Prefer other targets for a while, because this target's agent is paused or cannot reach its
     /// service.
-    Avoid(Place),
+    Avoid(Target),
     /// Mark this target as busy: a large body is causing head-of-line blocking on its connection.
-    Busy(Place),
+    Busy(Target),
     /// Send this stream event to the caller. `Credit` lets the caller send more of the request
     /// body. `Reset` aborts the response or, if the caller is a node, reports why there is no
     /// response.
@@ -135,8 +135,8 @@ pub(crate) enum Action {
 /// The routing result for a call: the chosen target, and a copy of the request head for retries.
 #[derive(Debug)]
 pub(crate) struct Placement {
-    pub(crate) place: Place,
-    /// The node that was chosen as the upstream, if `place` is a local substitute for that node.
+    pub(crate) target: Target,
+    /// The node that was chosen as the upstream, if `target` is a local substitute for that node.
     pub(crate) holder: Option<InstanceId>,
     pub(crate) endpoint: RouteKey,
     pub(crate) head: RequestHead,
@@ -148,7 +148,7 @@ enum Stage {
     /// A target is being chosen. Contains the previous failure if this is a retry.
     Seeking(Option<Failed>),
     /// The call is in flight at this target.
-    Live(Place),
+    Live(Target),
     /// The call has finished or has not started.
     Over,
 }
@@ -235,13 +235,13 @@ impl Call {
         let Stage::Seeking(failed) = self.stage else { return false };
         let goes = found.is_ok();
         match found {
-            Ok(Placement { place, holder, endpoint, head }) => {
+            Ok(Placement { target, holder, endpoint, head }) => {
                 self.holder = holder;
                 self.retry_request = Some((endpoint, head));
-                self.stage = Stage::Live(place);
-                self.record.place = Some(place);
-                self.trail.begin_attempt(now, place, holder);
-                self.send(now, place, out);
+                self.stage = Stage::Live(target);
+                self.record.target = Some(target);
+                self.trail.begin_attempt(now, target, holder);
+                self.send(now, target, out);
             }
             Err(route_error) => {
                 let route_error = self.search_failure(route_error);
@@ -290,8 +290,8 @@ impl Call {
                 return self.deliver(out);
             }
             StreamEvent::Reset(reset) => {
-                if let Stage::Live(place) = self.stage {
-                    out.push_back(Action::ToCallee(place, event));
+                if let Stage::Live(target) = self.stage {
+                    out.push_back(Action::ToCallee(target, event));
                 }
                 self.leave(out);
                 let is_answered = self.download.is_over() || self.record.is_closed_by(reset.reason);
@@ -301,18 +301,18 @@ impl Call {
             // head was already handled when the call began.
             StreamEvent::Request { .. } | StreamEvent::Response { .. } => return,
         }
-        if let Stage::Live(place) = self.stage {
-            self.send(now, place, out);
+        if let Stage::Live(target) = self.stage {
+            self.send(now, target, out);
         }
     }
 
     /// Grants the callee `count` bytes of credit after that much of the response body was written
     /// to the client's socket.
     pub(crate) fn on_written(&mut self, count: usize, out: &mut VecDeque<Action>) {
-        if let Stage::Live(place) = self.stage
+        if let Stage::Live(target) = self.stage
             && self.response < Response::Ended
         {
-            out.push_back(Action::ToCallee(place, StreamEvent::Credit(count)));
+            out.push_back(Action::ToCallee(target, StreamEvent::Credit(count)));
         }
     }
 
@@ -344,9 +344,9 @@ impl Call {
 
     /// Resets the call at the callee with `reason`, if the call is in flight.
     pub(crate) fn cancel(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
-        if let Stage::Live(place) = self.stage {
+        if let Stage::Live(target) = self.stage {
             let event = StreamEvent::Reset(Reset { reason, started: true });
-            out.push_back(Action::ToCallee(place, event));
+            out.push_back(Action::ToCallee(target, event));
         }
         self.leave(out);
     }
@@ -365,11 +365,11 @@ impl Call {
     /// Takes the rest of the request body if the client has completed its part of the exchange, but
     /// the service has yet to read that rest. The remainder takes over the call's target.
     pub(crate) fn take_remainder(&mut self) -> Option<Remainder> {
-        let Stage::Live(place) = self.stage else { return None };
+        let Stage::Live(target) = self.stage else { return None };
         let is_complete = self.response == Response::Ended && self.upload.has_ended();
         (self.duplex && is_complete).then(|| {
             self.stage = Stage::Over;
-            Remainder::new(place, core::mem::replace(&mut self.upload, Body::new(true, None)))
+            Remainder::new(target, core::mem::replace(&mut self.upload, Body::new(true, None)))
         })
     }
 
@@ -391,7 +391,7 @@ impl Call {
     }
 
     /// Returns the targets that refused the call and would refuse it again.
-    pub(crate) fn refused_at(&self) -> &[Tried] {
+    pub(crate) fn refused_at(&self) -> &[FailedAttempt] {
         &self.refused_at
     }
 
@@ -430,13 +430,13 @@ impl Call {
     }
 
     /// Forwards as much of the request body as the callee's credit allows.
-    fn send(&mut self, now: Instant, place: Place, out: &mut VecDeque<Action>) {
+    fn send(&mut self, now: Instant, target: Target, out: &mut VecDeque<Action>) {
         let mut moved = false;
         while let Some(event) = self.upload.next() {
             if let Some(credit) = &mut self.relay_credit {
                 credit.on_forwarded(length(&event));
             }
-            out.push_back(Action::ToCallee(place, event));
+            out.push_back(Action::ToCallee(target, event));
             moved = true;
         }
         self.return_credit(out);
@@ -497,18 +497,18 @@ impl Call {
     /// load balancing steers other calls away from it.
     fn moved(&mut self, count: u64, out: &mut VecDeque<Action>) {
         self.moved = self.moved.saturating_add(count);
-        if let Stage::Live(place) = self.stage
+        if let Stage::Live(target) = self.stage
             && self.moved >= BUSY_BYTES
         {
             self.moved = 0;
-            out.push_back(Action::Busy(place));
+            out.push_back(Action::Busy(target));
         }
     }
 
     /// Marks the call as finished and releases its target, if it has one.
     fn leave(&mut self, out: &mut VecDeque<Action>) {
-        if let Stage::Live(place) = core::mem::replace(&mut self.stage, Stage::Over) {
-            out.push_back(Action::Leave(place));
+        if let Stage::Live(target) = core::mem::replace(&mut self.stage, Stage::Over) {
+            out.push_back(Action::Leave(target));
         }
     }
 

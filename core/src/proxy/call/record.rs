@@ -7,7 +7,7 @@ use crate::basics::time::Instant;
 use crate::interface::log_event;
 use crate::protocols::head::{RequestHead, ResponseHead, text, unchecked_path};
 use crate::protocols::resume::ResumeReason;
-use crate::routing::Place;
+use crate::routing::Target;
 use http::{Method, StatusCode};
 
 /// The data collected about one call for the access log and metrics. The string fields are filled
@@ -44,7 +44,7 @@ pub(crate) struct Record {
     /// The time from the end of the request headers until the response headers arrived.
     first: Option<Duration>,
     /// The target of the most recent attempt.
-    pub(crate) place: Option<Place>,
+    pub(crate) target: Option<Target>,
     /// Whether the call asks to resume a TCP connection, so that only one agent can accept it.
     pub(crate) resumes: bool,
     /// Whether the agent has accepted the call as part of a resumable connection.
@@ -150,7 +150,7 @@ impl Record {
             bytes_out: self.bytes_out,
             first: self.first,
             took: now - self.since,
-            upstream: self.place,
+            upstream: self.target,
             node: None,
         }
     }

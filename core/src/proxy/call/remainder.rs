@@ -2,7 +2,7 @@
 
 use super::Body;
 use crate::protocols::rpc::StreamEvent;
-use crate::routing::Place;
+use crate::routing::Target;
 
 /// Request data that still waits for the callee's credit after the client has sent all of its
 /// request and received all of the response.
@@ -12,14 +12,14 @@ use crate::routing::Place;
 /// of remainders. The agent's write timeout limits their lifetime.
 #[derive(Debug)]
 pub(crate) struct Remainder {
-    place: Place,
+    target: Target,
     body: Body,
     is_reset: bool,
 }
 
 impl Remainder {
-    pub(super) const fn new(place: Place, body: Body) -> Self {
-        Self { place, body, is_reset: false }
+    pub(super) const fn new(target: Target, body: Body) -> Self {
+        Self { target, body, is_reset: false }
     }
 
     /// Handles a stream event from the callee, which has nothing left to send but credit or a reset.
@@ -36,8 +36,8 @@ impl Remainder {
     }
 
     /// Returns the target of the call.
-    pub(crate) const fn place(&self) -> Place {
-        self.place
+    pub(crate) const fn target(&self) -> Target {
+        self.target
     }
 
     /// Returns `true` if the whole body has been forwarded or the callee does not want the rest.

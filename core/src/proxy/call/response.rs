@@ -23,7 +23,7 @@ impl Call {
         full: bool,
         out: &mut VecDeque<Action>,
     ) {
-        let Stage::Live(place) = self.stage else { return };
+        let Stage::Live(target) = self.stage else { return };
         let came = wide(length(&event));
         self.record.bytes_out = self.record.bytes_out.saturating_add(came);
         self.moved(came, out);
@@ -37,7 +37,7 @@ impl Call {
                 } else if extra > 0 {
                     out.push_back(Action::ToCaller(StreamEvent::Credit(extra)));
                 }
-                self.send(now, place, out);
+                self.send(now, target, out);
             }
             StreamEvent::Response { head, end } => self.respond(now, head, end, full, out),
             StreamEvent::Data { bytes, end } if self.caller == Caller::Node => {
@@ -63,7 +63,7 @@ impl Call {
                 out.push_back(Action::ToCaller(event));
                 self.response_ended(out);
             }
-            StreamEvent::Reset(reset) => self.failed(now, place, reset, out),
+            StreamEvent::Reset(reset) => self.failed(now, target, reset, out),
             // A callee never sends a request: the RPC state machine rejects such a frame.
             StreamEvent::Request { .. } => {}
         }
@@ -85,11 +85,11 @@ impl Call {
     fn relay(&self, event: StreamEvent, out: &mut VecDeque<Action>) {
         let taken = length(&event);
         out.push_back(Action::ToCaller(event));
-        if let Stage::Live(place) = self.stage
+        if let Stage::Live(target) = self.stage
             && taken > 0
             && !self.download.has_ended()
         {
-            out.push_back(Action::ToCallee(place, StreamEvent::Credit(taken)));
+            out.push_back(Action::ToCallee(target, StreamEvent::Credit(taken)));
         }
     }
 
@@ -135,8 +135,8 @@ impl Call {
             // The upgrade was declined, so end the request and discard data meant for the new
             // protocol.
             self.upload.push(BytesMut::new(), true);
-            if let Stage::Live(place) = self.stage {
-                self.send(now, place, out);
+            if let Stage::Live(target) = self.stage {
+                self.send(now, target, out);
             }
         }
         if end {

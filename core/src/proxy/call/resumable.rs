@@ -9,7 +9,7 @@ use crate::basics::varint::wide;
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::record::Summary;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::routing::{Failure, Tried};
+use crate::routing::{FailedAttempt, Failure};
 
 impl Call {
     /// Corrects the statistics for `length` bytes of records from the caller.
@@ -48,7 +48,7 @@ impl Call {
     /// agent that issued the ticket decides.
     #[cold]
     pub(super) fn continue_search(&mut self, failed: Failed, out: &mut VecDeque<Action>) {
-        let Failed { place, reset } = failed;
+        let Failed { target, reset } = failed;
         let is_decided =
             ResumeReason::Gone.matches(reset.reason) || reset.reason == Reason::Forbidden;
         self.leave(out);
@@ -58,7 +58,7 @@ impl Call {
             } else {
                 Failure::Lost
             };
-            let tried = Tried { place, failure };
+            let tried = FailedAttempt { place: target, failure };
             self.refused_at.push(tried);
             self.stage = Stage::Seeking(None);
             let end = self.upload.restart();

@@ -6,12 +6,12 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::routing::{Failure, HEADER, Place, Tried};
+use crate::routing::{FailedAttempt, Failure, HEADER, Target};
 
 /// A failed attempt: the target and the reset that ended the call there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Failed {
-    pub(super) place: Place,
+    pub(super) target: Target,
     pub(super) reset: Reset,
 }
 
@@ -27,8 +27,8 @@ impl Failed {
 
     /// Converts this failure into the record that load balancing uses to choose a target for the
     /// retry. `started` indicates that part of the request may have reached a service.
-    fn tried(self, caller: Caller, started: bool) -> Tried {
-        let Self { place, reset: Reset { reason, .. } } = self;
+    fn tried(self, caller: Caller, started: bool) -> FailedAttempt {
+        let Self { target, reset: Reset { reason, .. } } = self;
         let failure = if caller == Caller::Node {
             Failure::Lost
         } else if matches!(reason, Reason::NotMine | Reason::Draining) {
@@ -38,17 +38,17 @@ impl Failed {
         } else {
             Failure::Lost
         };
-        Tried { place, failure }
+        FailedAttempt { place: target, failure }
     }
 
     /// Classifies a failure on a target that substitutes for the node `holder`.
-    fn tried_on_substitute(self, holder: InstanceId) -> Tried {
+    fn tried_on_substitute(self, holder: InstanceId) -> FailedAttempt {
         // A lost tunnel or an unreachable service also counts against the bypassed node. That node
         // leads to the same service, and may be the reason that the substitute broke.
         let shared = self.is_cut_off()
             || matches!(self.reset.reason, Reason::ServiceUnreachable | Reason::RouteUnreachable);
-        let place = if self.is_refusal() && !shared { self.place } else { Place::Node(holder) };
-        Tried { place, failure: Failure::Lost }
+        let target = if self.is_refusal() && !shared { self.target } else { Target::Node(holder) };
+        FailedAttempt { place: target, failure: Failure::Lost }
     }
 
     /// Returns `true` if the call's tunnel was lost or stopped responding.
@@ -63,13 +63,13 @@ impl Call {
     pub(super) fn failed(
         &mut self,
         now: Instant,
-        place: Place,
+        target: Target,
         reset: Reset,
         out: &mut VecDeque<Action>,
     ) {
         self.started |= reset.started;
         self.trail.reset_attempt(now, reset.reason);
-        let failed = Failed { place, reset };
+        let failed = Failed { target, reset };
         if self.record.resumes && self.response == Response::None {
             return self.continue_search(failed, out);
         } else if self.record.is_resumable && self.caller != Caller::Node {
@@ -81,10 +81,10 @@ impl Call {
             None => failed.tried(self.caller, self.started),
         };
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
-        out.extend(avoided.then_some(Action::Avoid(place)));
+        out.extend(avoided.then_some(Action::Avoid(target)));
         let refused =
             avoided || reset.reason == Reason::RouteUnreachable || tried.failure == Failure::Stale;
-        self.refused_at.extend(refused.then_some(Tried { place, ..tried }));
+        self.refused_at.extend(refused.then_some(FailedAttempt { place: target, ..tried }));
         self.leave(out);
         if let Some((endpoint, mut head)) = retry_request {
             // Remove the endpoint header that was added for another node: the next target may be a

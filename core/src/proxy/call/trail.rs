@@ -7,7 +7,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::resume::record::Reader;
 use crate::proxy::traffic::{Attempt, Billing, Cause, Path, Sample, Trace};
-use crate::routing::{Place, RouteKey};
+use crate::routing::{RouteKey, Target};
 
 /// The course of a call, and how much of it has been reported. A call that succeeds at its first
 /// attempt allocates nothing for it.
@@ -60,8 +60,13 @@ impl Trail {
         self.is_hidden = true;
     }
 
-    pub(super) fn begin_attempt(&mut self, now: Instant, place: Place, holder: Option<InstanceId>) {
-        let previous = self.attempt.replace(Attempt { place, holder, began: now, reset: None });
+    pub(super) fn begin_attempt(
+        &mut self,
+        now: Instant,
+        target: Target,
+        holder: Option<InstanceId>,
+    ) {
+        let previous = self.attempt.replace(Attempt { target, holder, began: now, reset: None });
         if let Some(previous) = previous.filter(|_| self.earlier.len() < ATTEMPTS_MAX) {
             self.earlier.push(previous);
         }

@@ -11,7 +11,7 @@ use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::routing::{Place, RouteKey};
+use crate::routing::{RouteKey, Target};
 use core::cmp::Reverse;
 
 /// What happened to one request. It contains no header, body or query string.
@@ -42,8 +42,8 @@ pub(crate) struct Trace {
 /// One attempt to deliver a request.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Attempt {
-    pub(crate) place: Place,
-    /// The node that the attempt bypassed, if `place` is a shortcut.
+    pub(crate) target: Target,
+    /// The node that the attempt bypassed, if `target` is a shortcut.
     pub(crate) holder: Option<InstanceId>,
     pub(crate) began: Instant,
     /// When and why the target reset the attempt.

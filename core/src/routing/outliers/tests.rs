@@ -15,7 +15,7 @@ struct Rig {
 
 impl Rig {
     fn new(targets: u64) -> Self {
-        let target = |number| Upstream { place: Place::Node(InstanceId(number)), weight: 1 };
+        let target = |number| Upstream { place: Target::Node(InstanceId(number)), weight: 1 };
         Self {
             outliers: Outliers::default(),
             endpoint: "a".parse().unwrap(),
@@ -134,7 +134,7 @@ fn failure_histories_are_bounded_and_swept_when_full() {
     let mut rig = Rig::new(2);
     let other = "other".parse().unwrap();
     for number in 0..wide(HISTORIES_MAX) + 100 {
-        let target = Upstream { place: Place::Node(InstanceId(number)), weight: 1 };
+        let target = Upstream { place: Target::Node(InstanceId(number)), weight: 1 };
         rig.outliers.record(rig.now, &other, target, Purpose::Regular, Verdict::Failure);
     }
     assert_eq!(rig.outliers.histories.get(&other).unwrap().len(), HISTORIES_MAX);

@@ -331,9 +331,9 @@ impl Connection for Http1Connection {
         self.feed(http1::Input::Wall(wall));
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {
         self.client.clock.advance(now);
-        let goes = !self.closed && self.exchange.placed(&mut self.client, serial, place);
+        let goes = !self.closed && self.exchange.placed(&mut self.client, serial, placement);
         self.pump();
         goes
     }

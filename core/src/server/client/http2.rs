@@ -365,10 +365,10 @@ impl Connection for Http2Connection {
         self.feed(http2::Input::Wall(wall));
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {
         self.client.clock.advance(now);
         let mut goes = false;
-        self.with(stream_of(serial), |one, client| goes = one.placed(client, serial, place));
+        self.with(stream_of(serial), |one, client| goes = one.placed(client, serial, placement));
         self.pump();
         goes
     }

@@ -192,10 +192,10 @@ impl Client {
     fn carry_out(&mut self, serial: u64, action: call::Action) {
         let call = self.call(serial);
         self.actions.push_back(match action {
-            call::Action::ToCallee(place, event) => Action::Ask(place, call, event),
-            call::Action::Leave(place) => Action::Leave(place),
-            call::Action::Avoid(place) => Action::Avoid(place),
-            call::Action::Busy(place) => Action::Busy(place),
+            call::Action::ToCallee(target, event) => Action::Ask(target, call, event),
+            call::Action::Leave(target) => Action::Leave(target),
+            call::Action::Avoid(target) => Action::Avoid(target),
+            call::Action::Busy(target) => Action::Busy(target),
             // The worker is not involved: `Exchange` handles routing and output to the client.
             // `Over` is unused, because a client's call ends only when its response has been sent.
             call::Action::Route { .. }

@@ -435,9 +435,9 @@ impl Connection for TcpConnection {
         self.wall = Some(wall);
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {
         let mut goes = false;
-        self.with(now, |exchange, client| goes = exchange.placed(client, serial, place));
+        self.with(now, |exchange, client| goes = exchange.placed(client, serial, placement));
         goes
     }
 

@@ -8,7 +8,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::directory::weight_of;
-use crate::routing::{Place, RouteChange, Routes, Upstream};
+use crate::routing::{RouteChange, Routes, Target, Upstream};
 use crate::server::config::Rebalance;
 
 /// The rebalancer, which tracks the number of upstreams on each node.
@@ -85,24 +85,24 @@ impl Balance {
     /// Applies a route change to the routing table, and updates the upstream counts used for
     /// rebalancing.
     pub(super) fn apply(&mut self, routes: &mut Routes, change: &RouteChange) {
-        let (endpoint, place) = (&change.key, change.place);
+        let (endpoint, target) = (&change.key, change.target);
         // Returns the weight of the upstream that the change affects, and the number of this node's
         // tunnels for the endpoint. Called before and after the change.
         let count = |routes: &Routes| {
             let upstreams = routes.upstreams(endpoint);
-            (weight(upstreams, place), local(upstreams))
+            (weight(upstreams, target), local(upstreams))
         };
         let (before, own_before) = count(routes);
         routes.update(change);
         let (after, own_after) = count(routes);
-        match place {
-            Place::Tunnel { worker, .. } => {
+        match target {
+            Target::Tunnel { worker, .. } => {
                 self.own = (self.own + rounded(own_after)).saturating_sub(rounded(own_before));
                 if let Some(tunnels) = self.tunnels.get_mut(usize::from(worker.0)) {
                     *tunnels = (*tunnels + after.min(1)).saturating_sub(before.min(1));
                 }
             }
-            Place::Node(instance) => {
+            Target::Node(instance) => {
                 let held = self.others.entry(instance).or_default();
                 *held = (*held + after).saturating_sub(before);
                 if *held == 0 {
@@ -229,9 +229,9 @@ pub(super) fn local(upstreams: &[Upstream]) -> u32 {
     u32::try_from(own).unwrap_or(u32::MAX)
 }
 
-/// Returns the weight of the upstream at `place`, or 0 if there is none.
-fn weight(upstreams: &[Upstream], place: Place) -> u64 {
-    let found = upstreams.iter().find(|upstream| upstream.place == place);
+/// Returns the weight of the upstream at `target`, or 0 if there is none.
+fn weight(upstreams: &[Upstream], target: Target) -> u64 {
+    let found = upstreams.iter().find(|upstream| upstream.place == target);
     found.map_or(0, |upstream| u64::from(upstream.weight))
 }
 

@@ -12,7 +12,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::interface::event::{Event, Events, StrandedCause};
-use crate::routing::{EndpointId, PeerHealth, Peers, Place, RouteKey, Routes, Upstream};
+use crate::routing::{EndpointId, PeerHealth, Peers, RouteKey, Routes, Target, Upstream};
 use crate::server::config::NodeConfig;
 
 /// The progress of a draining node's agents toward other nodes.
@@ -90,7 +90,7 @@ impl Evacuation {
             return;
         }
         let stays = |one: &&Upstream| {
-            matches!(one.place, Place::Node(instance)
+            matches!(one.place, Target::Node(instance)
                 if self.alive.contains(&instance))
         };
         let elsewhere = upstreams.iter().filter(stays).map(|one| available.tunnels(*one));

@@ -9,7 +9,7 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::interface::event::Event;
-use crate::routing::{AgentState, Ejection, Place, RouteKey, ShortKey, Upstream};
+use crate::routing::{AgentState, Ejection, RouteKey, ShortKey, Target, Upstream};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::status::entries::{AvoidedUpstreams, TunnelHealth};
 use crate::server::status::report::HealthMetrics;
@@ -17,10 +17,10 @@ use crate::server::status::report::HealthMetrics;
 /// The local tunnels that are unavailable, and the targets that workers have ejected.
 #[derive(Default, Debug)]
 pub(super) struct Health {
-    unavailable: SortedMap<Place, AgentState>,
+    unavailable: SortedMap<Target, AgentState>,
     /// When each ejection expires. A worker renews its ejections while it probes the target, but
     /// reports nothing once it has no more calls for the endpoint.
-    ejected: SortedMap<(RouteKey, Place), Instant>,
+    ejected: SortedMap<(RouteKey, Target), Instant>,
     /// When expired ejections were last removed.
     pruned: Option<Instant>,
     /// The total number of ejections.
@@ -28,28 +28,33 @@ pub(super) struct Health {
 }
 
 impl Node {
-    /// Handles a change of the state that an agent reports for the tunnel `place`.
-    pub(super) fn on_agent_state(&mut self, endpoint: &RouteKey, place: Place, state: AgentState) {
-        self.set_agent_state(endpoint, place, state);
-        let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(place));
+    /// Handles a change of the state that an agent reports for the tunnel `target`.
+    pub(super) fn on_agent_state(
+        &mut self,
+        endpoint: &RouteKey,
+        target: Target,
+        state: AgentState,
+    ) {
+        self.set_agent_state(endpoint, target, state);
+        let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(target));
         self.events.push(Event::AgentStateChanged { endpoint, upstream, state });
     }
 
-    fn set_agent_state(&mut self, endpoint: &RouteKey, place: Place, state: AgentState) {
+    fn set_agent_state(&mut self, endpoint: &RouteKey, target: Target, state: AgentState) {
         let is_available = state == AgentState::Available;
-        let before = self.health.unavailable.set(place, (!is_available).then_some(state));
+        let before = self.health.unavailable.set(target, (!is_available).then_some(state));
         if is_available != before.is_none() {
             let count = (!is_available).then_some(0);
-            self.routes.set_available(&ShortKey::of(endpoint), place, count);
+            self.routes.set_available(&ShortKey::of(endpoint), target, count);
             self.changed = true;
             self.advertise_availability(endpoint);
         }
     }
 
     /// Forgets a target that no longer serves `endpoint`.
-    pub(super) fn forget_health(&mut self, endpoint: &RouteKey, place: Place) {
-        self.set_agent_state(endpoint, place, AgentState::Available);
-        self.health.ejected.remove(&(endpoint.clone(), place));
+    pub(super) fn forget_health(&mut self, endpoint: &RouteKey, target: Target) {
+        self.set_agent_state(endpoint, target, AgentState::Available);
+        self.health.ejected.remove(&(endpoint.clone(), target));
     }
 
     /// Updates this node's directory entry about the availability of its tunnels for `endpoint`.
@@ -63,15 +68,15 @@ impl Node {
     }
 
     /// Handles a worker's report that an ejection has started, continues or has ended.
-    pub(super) fn record_ejection(&mut self, Ejection { endpoint, place, cause }: Ejection) {
-        let (now, key) = (self.clock.now(), (endpoint.clone(), place));
+    pub(super) fn record_ejection(&mut self, Ejection { endpoint, target, cause }: Ejection) {
+        let (now, key) = (self.clock.now(), (endpoint.clone(), target));
         if self.health.pruned.is_none_or(|last| last + EJECTION_LIFETIME <= now) {
             self.health.pruned = Some(now);
             self.health.ejected.retain(|_, until| now < *until);
         }
-        let is_routed = self.routes.upstreams(&endpoint).iter().any(|one| one.place == place)
-            || self.routes.substitutes(&endpoint).iter().any(|(other, _)| *other == place);
-        let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(place));
+        let is_routed = self.routes.upstreams(&endpoint).iter().any(|one| one.place == target)
+            || self.routes.substitutes(&endpoint).iter().any(|(other, _)| *other == target);
+        let (endpoint, upstream) = (endpoint.encode().into_owned(), self.target_name(target));
         if let Some(cause) = cause.filter(|_| is_routed) {
             if self.health.ejected.insert(key, now + EJECTION_LIFETIME).is_none() {
                 self.health.ejections += 1;
@@ -97,14 +102,14 @@ impl Node {
     pub(super) fn tunnel_health(&self) -> BTreeMap<(WorkerId, u64), TunnelHealth> {
         let mut tunnels: BTreeMap<_, TunnelHealth> = BTreeMap::new();
         for (target, state) in &self.health.unavailable {
-            if let Place::Tunnel { worker, conn } = *target
+            if let Target::Tunnel { worker, conn } = *target
                 && *state == AgentState::Unhealthy
             {
                 tunnels.entry((worker, conn.number())).or_default().unhealthy = true;
             }
         }
         for target in self.ejected_targets() {
-            if let Place::Tunnel { worker, conn } = target {
+            if let Target::Tunnel { worker, conn } = target {
                 tunnels.entry((worker, conn.number())).or_default().ejected = true;
             }
         }
@@ -112,7 +117,7 @@ impl Node {
     }
 
     /// Iterates over the ejected targets. Another node occurs once for each endpoint.
-    fn ejected_targets(&self) -> impl Iterator<Item = Place> {
+    fn ejected_targets(&self) -> impl Iterator<Item = Target> {
         let current = self.health.ejected.iter().filter(|(_, until)| self.clock.now() < **until);
         current.map(|((_, target), _)| *target)
     }
@@ -133,10 +138,10 @@ impl Node {
     }
 
     /// Names a target as the status API does.
-    fn target_name(&self, place: Place) -> String {
-        match place {
-            Place::Tunnel { worker, conn } => format!("tunnel {}-{}", worker.0, conn.number()),
-            Place::Node(instance) => match self.peer(instance) {
+    fn target_name(&self, target: Target) -> String {
+        match target {
+            Target::Tunnel { worker, conn } => format!("tunnel {}-{}", worker.0, conn.number()),
+            Target::Node(instance) => match self.peer(instance) {
                 Some(peer) => format!("node {}", peer.id),
                 None => format!("node {:016x}", instance.0),
             },

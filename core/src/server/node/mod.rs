@@ -69,7 +69,7 @@ use crate::cluster::{gossip, records};
 use crate::interface::event::{self, Events};
 use crate::interface::host::{Action, Host, Input};
 use crate::interface::log_event::LogEvent;
-use crate::routing::{Place, RouteChange, RouteKey, Routes};
+use crate::routing::{RouteChange, RouteKey, Routes, Target};
 use balance::Balance;
 use clocks::{Clocks, SkewLog};
 use cluster::{Cluster, Event};
@@ -112,7 +112,7 @@ pub struct Node {
     /// Calls that are held because an upstream for them may appear soon.
     pending: PendingCalls,
     /// Tunnels that may be dead and have not yet answered a ping.
-    suspected: SortedSet<Place>,
+    suspected: SortedSet<Target>,
     precedence: Precedence,
     health: Health,
     traffic: crate::proxy::traffic::Store,
@@ -253,17 +253,17 @@ impl Node {
     fn receive(&mut self, now: Instant, message: ToNode) {
         match message {
             ToNode::Changed(change) => self.on_upstream(&change, Self::change),
-            ToNode::Declared(place, declaration) => self.precedence.declare(place, declaration),
-            ToNode::Shortcut { endpoint, place, holder } => {
+            ToNode::Declared(target, declaration) => self.precedence.declare(target, declaration),
+            ToNode::Shortcut { endpoint, target, holder } => {
                 let endpoint = RouteKey::http(endpoint);
-                self.forget_health(&endpoint, place);
-                self.routes.set_shortcut(endpoint.clone(), place, holder);
-                self.review_shortcut(&endpoint, place, holder.is_some());
-                self.trust(place);
+                self.forget_health(&endpoint, target);
+                self.routes.set_shortcut(endpoint.clone(), target, holder);
+                self.review_shortcut(&endpoint, target, holder.is_some());
+                self.trust(target);
                 self.changed = true;
             }
-            ToNode::AgentState { endpoint, place, state } => {
-                self.on_agent_state(&endpoint, place, state);
+            ToNode::AgentState { endpoint, target, state } => {
+                self.on_agent_state(&endpoint, target, state);
             }
             ToNode::Ejection(ejection) => self.record_ejection(ejection),
             ToNode::LinkLost(instance) => {
@@ -307,12 +307,12 @@ impl Node {
                 self.lifecycle.worker_closed(cut).into_iter().for_each(|all| self.end(all));
             }
             ToNode::FindUpstream(call) => self.find_upstream(call),
-            ToNode::Suspect(place) => self.suspect(place),
-            ToNode::Trust(place) => {
-                self.trust(place);
+            ToNode::Suspect(target) => self.suspect(target),
+            ToNode::Trust(target) => {
+                self.trust(target);
                 self.settle_claims();
             }
-            ToNode::Busy(place) => self.broadcast(&ToWorker::Busy(place)),
+            ToNode::Busy(target) => self.broadcast(&ToWorker::Busy(target)),
             ToNode::AskedToMove(endpoints) => self.move_retries.extend(now, endpoints),
             ToNode::MoveAgents { worker, since } => {
                 if now >= self.move_agents_after {
@@ -425,14 +425,14 @@ impl Node {
 
     /// Handles a change in the directory of another node.
     fn handle_entry(&mut self, node: InstanceId, entry: DirectoryEntry) {
-        let place = Place::Node(node);
+        let target = Target::Node(node);
         match entry {
             DirectoryEntry::Route(key, tunnels) => {
-                let change = RouteChange { key, place, weight: (tunnels > 0).then_some(tunnels) };
+                let change = RouteChange { key, target, weight: (tunnels > 0).then_some(tunnels) };
                 self.on_upstream(&change, Self::change_elsewhere);
             }
             DirectoryEntry::Available(key, count) => {
-                self.routes.set_available(&key, place, count);
+                self.routes.set_available(&key, target, count);
                 self.changed = true;
             }
             DirectoryEntry::Protection(key, level) => self.on_protection(key, node, level),

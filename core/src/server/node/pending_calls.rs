@@ -70,9 +70,9 @@ impl PendingCalls {
         let gone = gone.map(|since| since + RECONNECT_WINDOW);
         let others = [gone, self.catching_up].into_iter().flatten().filter(|_| !again);
         let until = others.fold(now + GOSSIP_DELAY, Instant::max);
-        let place = self.calls.iter().position(|other| other.until > until);
+        let target = self.calls.iter().position(|other| other.until > until);
         let held = HeldCall { until, call, share, all_stale };
-        self.calls.insert(place.unwrap_or(self.calls.len()), held);
+        self.calls.insert(target.unwrap_or(self.calls.len()), held);
         Ok(())
     }
 
@@ -185,7 +185,7 @@ mod tests {
     use super::*;
     use crate::basics::id::{ConnIds, InstanceId, Side, WorkerId};
     use crate::protocols::head::{Fields, RequestHead};
-    use crate::routing::{Place, Tried};
+    use crate::routing::{FailedAttempt, Target};
     use crate::server::message::CallId;
     use http::Method;
 
@@ -195,7 +195,7 @@ mod tests {
         for name in ["greedy", "modest"] {
             let left = RouteChange {
                 key: name.parse().unwrap(),
-                place: Place::Node(InstanceId(1)),
+                target: Target::Node(InstanceId(1)),
                 weight: None,
             };
             pending.changed(Instant::ZERO, &left, &routes);
@@ -223,15 +223,15 @@ mod tests {
     fn failed_call_waits_for_a_new_upstream() {
         for failure in [Failure::Stale, Failure::Lost, Failure::Unreached] {
             let endpoint: RouteKey = "a".parse().unwrap();
-            let [first, second] = [1, 2].map(|instance| Place::Node(InstanceId(instance)));
-            let serves = |place| RouteChange { key: endpoint.clone(), place, weight: Some(1) };
+            let [first, second] = [1, 2].map(|instance| Target::Node(InstanceId(instance)));
+            let serves = |target| RouteChange { key: endpoint.clone(), target, weight: Some(1) };
             let (mut pending, mut routes) = (PendingCalls::default(), Routes::default());
             routes.update(&serves(first));
             let conn = ConnIds::new(Side::Accepted).issue();
             let call = PendingCall {
                 call: CallId { worker: WorkerId(0), conn, serial: 1 },
                 endpoint: endpoint.clone(),
-                tried: Some(Tried { place: first, failure }),
+                tried: Some(FailedAttempt { place: first, failure }),
                 head: RequestHead::new(Method::GET, b"/", Fields::new()),
                 end: true,
             };

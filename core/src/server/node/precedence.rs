@@ -10,7 +10,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::cluster::api::Text;
 use crate::interface::host::Port;
 use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restriction};
-use crate::routing::{EndpointId, Place, Protocol, RouteChange, RouteKey, Routes, ShortKey};
+use crate::routing::{EndpointId, Protocol, RouteChange, RouteKey, Routes, ShortKey, Target};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{Declaration, ToWorker};
 
@@ -18,7 +18,7 @@ use crate::server::message::{Declaration, ToWorker};
 #[derive(Default, Debug)]
 pub(super) struct Precedence {
     /// The local tunnels whose agents have stated anything, each with its latest report.
-    tunnels: SortedMap<Place, (Declaration, Option<AccessReport>)>,
+    tunnels: SortedMap<Target, (Declaration, Option<AccessReport>)>,
     /// The routing keys for which `tunnels` has an upstream.
     keys: SortedSet<RouteKey>,
     /// The directory entries of the other nodes.
@@ -27,12 +27,12 @@ pub(super) struct Precedence {
     long_keys: SortedMap<ShortKey, RouteKey>,
     /// This node's directory entries.
     advertised: SortedMap<RouteKey, Protection>,
-    standby: SortedMap<RouteKey, SortedMap<Place, Target>>,
+    standby: SortedMap<RouteKey, SortedMap<Target, RouteRole>>,
 }
 
-/// What a place is in the routes.
+/// The role of a target in the routes.
 #[derive(Clone, Copy, Debug)]
-enum Target {
+enum RouteRole {
     /// An upstream with this weight.
     Upstream(u32),
     /// A shortcut that bypasses this node.
@@ -40,62 +40,62 @@ enum Target {
 }
 
 impl Precedence {
-    pub(super) fn declare(&mut self, place: Place, declaration: Declaration) {
-        self.tunnels.insert(place, (declaration, None));
+    pub(super) fn declare(&mut self, target: Target, declaration: Declaration) {
+        self.tunnels.insert(target, (declaration, None));
     }
 
-    pub(super) fn is_standby(&self, key: &RouteKey, place: Place) -> bool {
-        self.standby.get(key).is_some_and(|all| all.contains_key(&place))
+    pub(super) fn is_standby(&self, key: &RouteKey, target: Target) -> bool {
+        self.standby.get(key).is_some_and(|all| all.contains_key(&target))
     }
 
-    fn end_standby(&mut self, key: &RouteKey, place: Place) {
+    fn end_standby(&mut self, key: &RouteKey, target: Target) {
         if let Some(all) = self.standby.get_mut(key) {
-            all.remove(&place);
+            all.remove(&target);
             if all.is_empty() {
                 self.standby.remove(key);
             }
         }
     }
 
-    fn protection(&self, key: &RouteKey, place: Place) -> Protection {
-        let stated = match place {
-            Place::Tunnel { .. } => self.tunnels.get(&place).map(|(agent, _)| agent.protection),
-            Place::Node(instance) => self.nodes.get(&(ShortKey::of(key), instance)).copied(),
+    fn protection(&self, key: &RouteKey, target: Target) -> Protection {
+        let stated = match target {
+            Target::Tunnel { .. } => self.tunnels.get(&target).map(|(agent, _)| agent.protection),
+            Target::Node(instance) => self.nodes.get(&(ShortKey::of(key), instance)).copied(),
         };
         stated.unwrap_or_default()
     }
 
     /// Returns `true` if two different agents already serve through this node with the same
-    /// protection as the tunnel `place`. That tunnel then changes nothing for the others, which
+    /// protection as the tunnel `target`. That tunnel then changes nothing for the others, which
     /// saves an endpoint with thousands of agents a review of all tunnels for each one.
-    fn is_replica(&self, key: &RouteKey, place: Place, routes: &Routes) -> bool {
-        let Some((this, _)) = self.tunnels.get(&place) else { return false };
-        let others = routes.upstreams(key).iter().filter(|it| it.place != place);
+    fn is_replica(&self, key: &RouteKey, target: Target, routes: &Routes) -> bool {
+        let Some((this, _)) = self.tunnels.get(&target) else { return false };
+        let others = routes.upstreams(key).iter().filter(|it| it.place != target);
         let agents = others.filter_map(|it| self.tunnels.get(&it.place)).map(|(agent, _)| agent);
         let mut peers = agents.filter(|agent| agent.protection == this.protection);
         peers.next().is_some_and(|first| peers.any(|agent| agent.instance != first.instance))
     }
 
     /// Returns all targets of an endpoint: those on standby, followed by those in the routes.
-    fn targets(&self, key: &RouteKey, routes: &Routes) -> Vec<(Place, Target)> {
+    fn targets(&self, key: &RouteKey, routes: &Routes) -> Vec<(Target, RouteRole)> {
         let standby = self.standby.get(key).into_iter().flatten().map(|(at, it)| (*at, *it));
         let upstreams =
-            routes.upstreams(key).iter().map(|it| (it.place, Target::Upstream(it.weight)));
-        let shortcuts = routes.substitutes(key).iter().map(|it| (it.0, Target::Shortcut(it.1)));
+            routes.upstreams(key).iter().map(|it| (it.place, RouteRole::Upstream(it.weight)));
+        let shortcuts = routes.substitutes(key).iter().map(|it| (it.0, RouteRole::Shortcut(it.1)));
         standby.chain(upstreams).chain(shortcuts).collect()
     }
 
     /// Returns the part of a report that describes the other agents of an endpoint.
-    fn other_agents(&self, key: &RouteKey, upstreams: &[Place]) -> AccessReport {
+    fn other_agents(&self, key: &RouteKey, upstreams: &[Target]) -> AccessReport {
         let key = ShortKey::of(key);
         let entries = self.nodes.range((key.clone(), InstanceId(0))..=(key, InstanceId(u64::MAX)));
         let mut nodes: SortedSet<_> = entries.map(|((_, instance), _)| *instance).collect();
         let mut agents = SortedSet::new();
-        for place in upstreams {
-            match place {
-                Place::Node(instance) => nodes.insert(*instance),
-                Place::Tunnel { .. } => {
-                    agents.insert(self.tunnels.get(place).map(|(agent, _)| agent.instance))
+        for target in upstreams {
+            match target {
+                Target::Node(instance) => nodes.insert(*instance),
+                Target::Tunnel { .. } => {
+                    agents.insert(self.tunnels.get(target).map(|(agent, _)| agent.instance))
                 }
             };
         }
@@ -108,26 +108,26 @@ impl Precedence {
 impl Node {
     /// Handles the addition or removal of an upstream, which `apply` makes in the routes.
     pub(super) fn on_upstream(&mut self, change: &RouteChange, apply: fn(&mut Self, &RouteChange)) {
-        let RouteChange { key, place, weight } = change;
-        self.precedence.end_standby(key, *place);
-        let is_replica = self.precedence.is_replica(key, *place, &self.routes);
+        let RouteChange { key, target, weight } = change;
+        self.precedence.end_standby(key, *target);
+        let is_replica = self.precedence.is_replica(key, *target, &self.routes);
         if weight.is_none() {
-            self.precedence.tunnels.remove(place);
+            self.precedence.tunnels.remove(target);
         }
         apply(self, change);
         if is_replica {
             let report = AccessReport { shared: true, ..AccessReport::default() };
-            self.report_access(key, &[*place], report);
+            self.report_access(key, &[*target], report);
         } else {
             self.review_precedence(key);
         }
     }
 
     /// Reviews an endpoint after one of its shortcuts has opened or closed.
-    pub(super) fn review_shortcut(&mut self, key: &RouteKey, place: Place, is_open: bool) {
+    pub(super) fn review_shortcut(&mut self, key: &RouteKey, target: Target, is_open: bool) {
         if !is_open {
-            self.precedence.end_standby(key, place);
-            self.precedence.tunnels.remove(&place);
+            self.precedence.end_standby(key, target);
+            self.precedence.tunnels.remove(&target);
         }
         self.review_precedence(key);
     }
@@ -177,8 +177,8 @@ impl Node {
         } else if shortened.0 != *key.encode() {
             self.precedence.long_keys.insert(shortened, key.clone());
         }
-        let upstreams = targets.iter().filter(|(_, it)| matches!(it, Target::Upstream(_)));
-        let upstreams: Vec<_> = upstreams.map(|(place, _)| *place).collect();
+        let upstreams = targets.iter().filter(|(_, it)| matches!(it, RouteRole::Upstream(_)));
+        let upstreams: Vec<_> = upstreams.map(|(call_target, _)| *call_target).collect();
         let best = upstreams
             .iter()
             .map(|at| self.precedence.protection(key, *at))
@@ -189,14 +189,14 @@ impl Node {
         if best >= Protection::Password {
             self.advertise_protection(key, &upstreams, best);
         }
-        for (place, target) in targets {
-            let yields = self.precedence.protection(key, place).yields_to(best);
-            if yields != self.precedence.is_standby(key, place) {
-                self.set_standby(key, place, target, yields);
+        for (call_target, target) in targets {
+            let yields = self.precedence.protection(key, call_target).yields_to(best);
+            if yields != self.precedence.is_standby(key, call_target) {
+                self.set_standby(key, call_target, target, yields);
             }
         }
         self.advertise_protection(key, &upstreams, best);
-        if upstreams.iter().any(|place| self.precedence.tunnels.contains_key(place)) {
+        if upstreams.iter().any(|call_target| self.precedence.tunnels.contains_key(call_target)) {
             let report = self.precedence.other_agents(key, &upstreams);
             self.report_access(key, &upstreams, report);
             self.precedence.keys.insert(key.clone());
@@ -205,49 +205,61 @@ impl Node {
         }
     }
 
-    fn set_standby(&mut self, key: &RouteKey, place: Place, target: Target, standby: bool) {
+    fn set_standby(
+        &mut self,
+        key: &RouteKey,
+        call_target: Target,
+        target: RouteRole,
+        standby: bool,
+    ) {
         if standby {
-            self.precedence.standby.entry(key.clone()).or_default().insert(place, target);
+            self.precedence.standby.entry(key.clone()).or_default().insert(call_target, target);
         } else {
-            self.precedence.end_standby(key, place);
+            self.precedence.end_standby(key, call_target);
         }
         let change = match target {
-            Target::Upstream(weight) => {
-                RouteChange { key: key.clone(), place, weight: (!standby).then_some(weight) }
-            }
-            Target::Shortcut(holder) => {
+            RouteRole::Upstream(weight) => RouteChange {
+                key: key.clone(),
+                target: call_target,
+                weight: (!standby).then_some(weight),
+            },
+            RouteRole::Shortcut(holder) => {
                 self.changed = true;
-                return self.routes.set_shortcut(key.clone(), place, (!standby).then_some(holder));
+                return self.routes.set_shortcut(
+                    key.clone(),
+                    call_target,
+                    (!standby).then_some(holder),
+                );
             }
         };
-        if place.is_remote() {
+        if call_target.is_remote() {
             self.route(&change);
         } else {
             self.change(&change);
         }
     }
 
-    fn advertise_protection(&mut self, key: &RouteKey, upstreams: &[Place], best: Protection) {
-        let entry = |place: &Place| match self.precedence.protection(key, *place) {
+    fn advertise_protection(&mut self, key: &RouteKey, upstreams: &[Target], best: Protection) {
+        let entry = |target: &Target| match self.precedence.protection(key, *target) {
             protection @ (Protection::Password | Protection::Exclusive) => Some(protection),
             protection @ (Protection::Yield | Protection::Unstated) => {
                 protection.yields_to(best).then_some(Protection::Unstated)
             }
         };
         let protection =
-            upstreams.iter().filter(|place| !place.is_remote()).filter_map(entry).max();
+            upstreams.iter().filter(|target| !target.is_remote()).filter_map(entry).max();
         if self.precedence.advertised.set(key.clone(), protection) != protection {
             self.advertise(DirectoryEntry::Protection(ShortKey::of(key), protection));
         }
     }
 
     /// Completes `report` for each of the `upstreams`, and sends it if it has changed.
-    fn report_access(&mut self, key: &RouteKey, upstreams: &[Place], mut report: AccessReport) {
+    fn report_access(&mut self, key: &RouteKey, upstreams: &[Target], mut report: AccessReport) {
         report.restrictions = self.restrictions(key);
-        for &place in upstreams {
-            report.standby = self.precedence.is_standby(key, place);
-            if let Place::Tunnel { worker, conn } = place
-                && let Some((agent, sent)) = self.precedence.tunnels.get_mut(&place)
+        for &target in upstreams {
+            report.standby = self.precedence.is_standby(key, target);
+            if let Target::Tunnel { worker, conn } = target
+                && let Some((agent, sent)) = self.precedence.tunnels.get_mut(&target)
                 && agent.wants_reports
                 && sent.as_ref() != Some(&report)
             {
@@ -283,8 +295,8 @@ impl Node {
         })
     }
 
-    fn is_protected(&self, key: &RouteKey, place: Place) -> bool {
-        self.precedence.protection(key, place) >= Protection::Password
+    fn is_protected(&self, key: &RouteKey, target: Target) -> bool {
+        self.precedence.protection(key, target) >= Protection::Password
     }
 
     /// Returns the restrictions that this node enforces on every way to an endpoint.

@@ -13,7 +13,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::interface::host::Action;
-use crate::routing::{Place, RouteChange, RouteKey, Routes};
+use crate::routing::{RouteChange, RouteKey, Routes, Target};
 use crate::server::config::NodeConfig;
 use crate::server::message::{Message, ToWorker};
 
@@ -70,7 +70,7 @@ impl Quotas {
         let tenants = self.tenants.get_or_insert_with(|| TenantQuotas::new(routes));
         tenants.check(key, limits)?;
         self.holdings.claim(who, claims, &self.config.quotas)?;
-        tenants.reserve(key, place_of(who));
+        tenants.reserve(key, target_of(who));
         Ok(())
     }
 
@@ -86,14 +86,14 @@ impl Quotas {
     /// Releases everything that a closed connection has reserved or requested.
     fn release(&mut self, who: Holder) {
         self.holdings.release(who);
-        self.tenants.iter_mut().for_each(|it| it.release(place_of(who)));
+        self.tenants.iter_mut().for_each(|it| it.release(target_of(who)));
         self.pending.retain(|pending| pending.who != who);
     }
 
     /// Counts a tunnel again that has answered its ping late.
     pub(super) fn resume_counting(&mut self, who: Holder) {
         self.holdings.resume_counting(who);
-        self.tenants.iter_mut().for_each(|it| it.resume_counting(place_of(who)));
+        self.tenants.iter_mut().for_each(|it| it.resume_counting(target_of(who)));
     }
 
     /// Returns the deferred decisions that are due, because the older tunnels have all responded or
@@ -103,15 +103,15 @@ impl Quotas {
         now: Instant,
         routes: &Routes,
         registry: &Registry,
-        suspected: &SortedSet<Place>,
+        suspected: &SortedSet<Target>,
     ) -> Vec<Action<Message>> {
         let mut decisions = Vec::new();
         for pending in core::mem::take(&mut self.pending) {
-            let places = routes.upstreams(&pending.endpoint).iter().map(|upstream| upstream.place);
-            let silent = places.filter(|place| suspected.contains(place));
-            let silent = silent.filter_map(|place| match place {
-                Place::Tunnel { worker, conn } => Some((worker, conn)),
-                Place::Node(_) => None,
+            let targets = routes.upstreams(&pending.endpoint).iter().map(|upstream| upstream.place);
+            let silent = targets.filter(|target| suspected.contains(target));
+            let silent = silent.filter_map(|target| match target {
+                Target::Tunnel { worker, conn } => Some((worker, conn)),
+                Target::Node(_) => None,
             });
             if silent.clone().next().is_some() && pending.until > now {
                 self.pending.push_back(pending);
@@ -120,7 +120,7 @@ impl Quotas {
             if let Some(tenants) = &mut self.tenants {
                 silent
                     .clone()
-                    .for_each(|who| tenants.stop_counting(&pending.endpoint, place_of(who)));
+                    .for_each(|who| tenants.stop_counting(&pending.endpoint, target_of(who)));
             }
             silent.for_each(|who| self.holdings.stop_counting(who));
             let PendingClaim { who, claims, endpoint, .. } = pending;
@@ -176,7 +176,7 @@ impl Node {
                     && exceeded.limit() != Limit::Node(Quota::AgentConnections)
                     && let Some(route) = route
                     && self.quotas.can_defer()
-                    && self.suspect_others(&route, place_of(who))
+                    && self.suspect_others(&route, target_of(who))
                 {
                     return self.quotas.defer(now, route, who, claims);
                 }
@@ -198,8 +198,8 @@ impl Node {
     }
 }
 
-const fn place_of((worker, conn): Holder) -> Place {
-    Place::Tunnel { worker, conn }
+const fn target_of((worker, conn): Holder) -> Target {
+    Target::Tunnel { worker, conn }
 }
 
 /// How long a tunnel has to answer a ping before a new tunnel may take its quota.

@@ -7,14 +7,14 @@ use crate::basics::varint::wide;
 use crate::cluster::gossip::{METADATA_PROGRAM, State, View};
 use crate::cluster::management::Registry;
 use crate::proxy::traffic::{Counts, Store};
-use crate::routing::{Peer, PeerHealth, Place, RouteKey, TenantFilter};
+use crate::routing::{Peer, PeerHealth, RouteKey, Target, TenantFilter};
 use crate::server::cluster_query::overview::Health;
 use crate::server::status::entries::{
     AvoidedUpstreams, EndpointDetail, EndpointEntry, NodeEntry, TargetEntry,
 };
 use crate::server::status::report::{ControlPlaneData, ControlPlaneMetrics};
 use crate::server::status::{
-    GossipNumbers, Listing, NODES_NAMED, Numbers, PLACES_SHOWN, Paging, Query, listing,
+    GossipNumbers, Listing, NODES_NAMED, Numbers, Paging, Query, TARGETS_SHOWN, listing,
 };
 
 impl Node {
@@ -204,7 +204,7 @@ impl Node {
     fn endpoint(&self, endpoint: &RouteKey) -> Option<EndpointDetail> {
         self.routes.upstreams(endpoint).first()?;
         let (summary, mut targets) = self.row(endpoint);
-        targets.truncate(PLACES_SHOWN);
+        targets.truncate(TARGETS_SHOWN);
         Some(EndpointDetail { summary, targets, fixed_ports: Vec::new() })
     }
 
@@ -229,11 +229,11 @@ impl Node {
             let upstreams = u64::from(upstream.weight);
             let avoided = self.avoided_upstreams(endpoint, *upstream);
             match upstream.place {
-                Place::Tunnel { .. } => {
+                Target::Tunnel { .. } => {
                     local.upstreams += upstreams;
                     local.avoided += avoided;
                 }
-                Place::Node(instance) => {
+                Target::Node(instance) => {
                     // Skip a node that is no longer a peer: its routes are about to be removed.
                     let Some(peer) = self.peer(instance) else { continue };
                     targets.push(TargetEntry {

@@ -7,7 +7,7 @@ use crate::cluster::gossip;
 use crate::cluster::history::Input as HistoryInput;
 use crate::interface::host::Action;
 use crate::interface::log_event::LogEvent;
-use crate::routing::Place;
+use crate::routing::Target;
 use crate::server::message::{ToDriver, ToWorker};
 
 impl Node {
@@ -38,7 +38,7 @@ impl Node {
                 break;
             };
             for upstream in self.routes.upstreams(&endpoint) {
-                if let Place::Tunnel { worker, conn } = upstream.place {
+                if let Target::Tunnel { worker, conn } = upstream.place {
                     self.actions.push_back(ToWorker::AskToMove(conn).send(worker));
                 }
             }

@@ -2,7 +2,7 @@
 
 use super::Node;
 use crate::basics::prelude::*;
-use crate::routing::{Place, RouteKey};
+use crate::routing::{RouteKey, Target};
 use crate::server::message::ToWorker;
 
 impl Node {
@@ -11,14 +11,14 @@ impl Node {
     ///
     /// The agent may have changed networks, which leaves its old sockets open. Suspect tunnels are
     /// pinged, and avoided until they respond.
-    pub(super) fn suspect_others(&mut self, endpoint: &RouteKey, new: Place) -> bool {
+    pub(super) fn suspect_others(&mut self, endpoint: &RouteKey, new: Target) -> bool {
         let others = self.routes.upstreams(endpoint).iter().map(|upstream| upstream.place);
-        let others: Vec<Place> = others
-            .filter(|place| !place.is_remote() && *place != new)
+        let others: Vec<Target> = others
+            .filter(|target| !target.is_remote() && *target != new)
             .take(SUSPECTED_MAX)
             .collect();
-        for place in &others {
-            self.suspect(*place);
+        for target in &others {
+            self.suspect(*target);
         }
         !others.is_empty()
     }
@@ -26,24 +26,24 @@ impl Node {
     /// Marks an endpoint's substitutes as possibly dead, so that they are pinged. An agent whose
     /// upstream was added or removed may have left a substitute behind.
     pub(super) fn suspect_substitutes(&mut self, endpoint: &RouteKey) {
-        for (place, _) in self.routes.substitutes(endpoint).to_vec() {
-            self.suspect(place);
+        for (target, _) in self.routes.substitutes(endpoint).to_vec() {
+            self.suspect(target);
         }
     }
 
     /// Makes the workers ping a tunnel and avoid it until it responds.
-    pub(super) fn suspect(&mut self, place: Place) {
-        if self.suspected.insert(place) {
-            self.broadcast(&ToWorker::Suspect(place));
+    pub(super) fn suspect(&mut self, target: Target) {
+        if self.suspected.insert(target) {
+            self.broadcast(&ToWorker::Suspect(target));
         }
     }
 
     /// Notifies the workers that a tunnel suspected of being dead has responded or closed.
-    pub(super) fn trust(&mut self, place: Place) {
-        if self.suspected.remove(&place) {
-            self.broadcast(&ToWorker::Trust(place));
+    pub(super) fn trust(&mut self, target: Target) {
+        if self.suspected.remove(&target) {
+            self.broadcast(&ToWorker::Trust(target));
         }
-        if let Place::Tunnel { worker, conn } = place {
+        if let Target::Tunnel { worker, conn } = target {
             self.quotas.resume_counting((worker, conn));
         }
     }

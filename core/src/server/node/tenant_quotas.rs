@@ -6,7 +6,7 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::cluster::management::TenantLimits;
-use crate::routing::{Place, RouteChange, RouteKey, Routes};
+use crate::routing::{RouteChange, RouteKey, Routes, Target};
 
 /// The routes and the admitted tunnels, counted by owner.
 ///
@@ -14,12 +14,12 @@ use crate::routing::{Place, RouteChange, RouteKey, Routes};
 #[derive(Default, Debug)]
 pub(super) struct TenantQuotas {
     /// The targets of each routing key. `None` serves only as the lower bound of a lookup.
-    counted: SortedSet<(RouteKey, Option<Place>)>,
+    counted: SortedSet<(RouteKey, Option<Target>)>,
     totals: SortedMap<String, Totals>,
     /// The tunnels that count from their handshake until they close, even without a route.
-    reserved: SortedMap<Place, RouteKey>,
+    reserved: SortedMap<Target, RouteKey>,
     /// The unresponsive tunnels, which do not count.
-    silent: SortedMap<Place, RouteKey>,
+    silent: SortedMap<Target, RouteKey>,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -41,31 +41,31 @@ impl TenantQuotas {
 
     pub(super) fn on_route(&mut self, change: &RouteChange) {
         if change.weight.is_some() {
-            self.add(&change.key, change.place);
-        } else if !self.reserved.contains_key(&change.place) {
-            self.remove(&change.key, change.place);
+            self.add(&change.key, change.target);
+        } else if !self.reserved.contains_key(&change.target) {
+            self.remove(&change.key, change.target);
         }
     }
 
-    pub(super) fn reserve(&mut self, key: &RouteKey, place: Place) {
-        self.reserved.insert(place, key.clone());
-        self.add(key, place);
+    pub(super) fn reserve(&mut self, key: &RouteKey, target: Target) {
+        self.reserved.insert(target, key.clone());
+        self.add(key, target);
     }
 
-    pub(super) fn release(&mut self, place: Place) {
-        if let Some(key) = self.reserved.remove(&place) {
-            self.remove(&key, place);
+    pub(super) fn release(&mut self, target: Target) {
+        if let Some(key) = self.reserved.remove(&target) {
+            self.remove(&key, target);
         }
     }
 
-    pub(super) fn stop_counting(&mut self, key: &RouteKey, place: Place) {
-        self.remove(key, place);
-        self.silent.insert(place, key.clone());
+    pub(super) fn stop_counting(&mut self, key: &RouteKey, target: Target) {
+        self.remove(key, target);
+        self.silent.insert(target, key.clone());
     }
 
-    pub(super) fn resume_counting(&mut self, place: Place) {
-        if let Some(key) = self.silent.remove(&place) {
-            self.add(&key, place);
+    pub(super) fn resume_counting(&mut self, target: Target) {
+        if let Some(key) = self.silent.remove(&target) {
+            self.add(&key, target);
         }
     }
 
@@ -84,23 +84,23 @@ impl TenantQuotas {
         Err(LimitExceeded::Tenant { limit, endpoint: key.id.clone() })
     }
 
-    fn add(&mut self, key: &RouteKey, place: Place) {
+    fn add(&mut self, key: &RouteKey, target: Target) {
         let is_first = !self.is_online(key);
-        if self.counted.insert((key.clone(), Some(place))) {
+        if self.counted.insert((key.clone(), Some(target))) {
             let totals = self.totals.entry(key.id.tenant_name().into()).or_default();
             totals.endpoints += u64::from(is_first);
-            totals.tunnels += u64::from(!place.is_remote());
+            totals.tunnels += u64::from(!target.is_remote());
         }
     }
 
-    fn remove(&mut self, key: &RouteKey, place: Place) {
-        self.silent.remove(&place);
-        if self.counted.remove(&(key.clone(), Some(place))) {
+    fn remove(&mut self, key: &RouteKey, target: Target) {
+        self.silent.remove(&target);
+        if self.counted.remove(&(key.clone(), Some(target))) {
             let is_last = !self.is_online(key);
             let totals =
                 self.totals.get_mut(key.id.tenant_name()).expect("`add` has counted the target");
             totals.endpoints -= u64::from(is_last);
-            totals.tunnels -= u64::from(!place.is_remote());
+            totals.tunnels -= u64::from(!target.is_remote());
             if totals.endpoints == 0 {
                 self.totals.remove(key.id.tenant_name());
             }

@@ -4,24 +4,24 @@ use super::{Lifecycle, Node, balance};
 use crate::basics::id::WorkerId;
 use crate::interface::host::Action;
 use crate::interface::log_event::LogEvent;
-use crate::routing::{Place, RouteChange};
+use crate::routing::{RouteChange, Target};
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::ToWorker;
 
 impl Node {
     /// Handles the addition or removal of a local upstream.
     pub(super) fn change(&mut self, change: &RouteChange) {
-        let RouteChange { ref key, place, weight } = *change;
+        let RouteChange { ref key, target, weight } = *change;
         if weight.is_some() {
-            self.suspect_others(key, place);
+            self.suspect_others(key, target);
             self.suspect_substitutes(key);
-            if let Place::Tunnel { worker, conn } = place
+            if let Target::Tunnel { worker, conn } = target
                 && self.move_retries.take(self.clock.now(), key)
             {
                 self.send_to_worker(worker, ToWorker::AskToMove(conn));
             }
         } else {
-            self.trust(place);
+            self.trust(target);
             if let Some(evacuation) = &mut self.evacuation {
                 evacuation.on_tunnel_closed(self.clock.now(), key);
             }
@@ -36,11 +36,11 @@ impl Node {
 
     /// Handles the addition or removal of another node's upstream.
     pub(super) fn change_elsewhere(&mut self, change: &RouteChange) {
-        let RouteChange { ref key, place, weight } = *change;
+        let RouteChange { ref key, target, weight } = *change;
         self.suspect_substitutes(key);
         let mut known = self.routes.upstreams(key).iter();
-        if weight.is_some_and(|new| !known.any(|old| old.place == place && old.weight >= new)) {
-            self.suspect_others(key, place);
+        if weight.is_some_and(|new| !known.any(|old| old.place == target && old.weight >= new)) {
+            self.suspect_others(key, target);
         }
         self.route(change);
     }
@@ -48,13 +48,13 @@ impl Node {
     pub(super) fn route(&mut self, change: &RouteChange) {
         self.balance.apply(&mut self.routes, change);
         self.quotas.on_route(change);
-        let RouteChange { ref key, place, weight } = *change;
+        let RouteChange { ref key, target, weight } = *change;
         self.report_route(key);
         if let Some(evacuation) = &mut self.evacuation {
             evacuation.update(self.clock.now(), &self.routes, key);
         }
-        if weight.is_none() && !self.precedence.is_standby(key, place) {
-            self.forget_health(key, place);
+        if weight.is_none() && !self.precedence.is_standby(key, target) {
+            self.forget_health(key, target);
             self.traffic.on_upstream_removed(key, &self.routes);
         }
         self.pending.changed(self.clock.now(), change, &self.routes);

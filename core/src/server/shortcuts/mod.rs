@@ -20,7 +20,7 @@ use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
 use crate::protocols::tunnel::node;
 use crate::protocols::tunnel::shortcut::ShortcutField;
-use crate::routing::{Place, RouteKey};
+use crate::routing::{RouteKey, Target};
 
 /// A request from a connection to its worker.
 #[derive(Debug)]
@@ -46,7 +46,7 @@ pub(super) struct Shortcuts {
     pub(super) open: SortedMap<ConnId, Shortcut>,
     /// How many calls each inbound link has forwarded to each tunnel in the current period. The
     /// Misra-Gries algorithm (1982) finds the frequent pairs in bounded memory.
-    relayed: SortedMap<(ConnId, Place), u32>,
+    relayed: SortedMap<(ConnId, Target), u32>,
     period_end: Option<Instant>,
     /// The agent connections that the worker relays, each with its entry node and endpoint.
     pub(super) splices: SortedMap<ConnId, (InstanceId, RouteKey)>,
@@ -54,7 +54,7 @@ pub(super) struct Shortcuts {
 
 impl Shortcuts {
     /// Counts one forwarded call for a (link, tunnel) pair, and returns the pair's count.
-    pub(super) fn count_relayed(&mut self, now: Instant, pair: (ConnId, Place)) -> u32 {
+    pub(super) fn count_relayed(&mut self, now: Instant, pair: (ConnId, Target)) -> u32 {
         if self.period_end.is_none_or(|end| end <= now) {
             (self.relayed, self.period_end) = (SortedMap::new(), Some(now + PERIOD));
         }

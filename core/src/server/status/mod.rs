@@ -109,4 +109,4 @@ impl Query {
 /// The maximum number of nodes named for each endpoint in the list of endpoints.
 pub(super) const NODES_NAMED: usize = 8;
 /// The maximum number of nodes listed in the details of one endpoint.
-pub(super) const PLACES_SHOWN: usize = 1_000;
+pub(super) const TARGETS_SHOWN: usize = 1_000;

@@ -7,7 +7,7 @@ use crate::basics::reason::Reason;
 use crate::basics::varint::narrow;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
 use crate::proxy::traffic::{Attempt, Trace};
-use crate::routing::{EndpointId, Place, Protocol};
+use crate::routing::{EndpointId, Protocol, Target};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
 use serde::Serialize;
@@ -104,9 +104,9 @@ impl Request {
     fn new(trace: &Trace, cx: &Context<'_>) -> Self {
         let ((outcome, diagnosis), age) = (trace.diagnose(), cx.now - trace.ended);
         let hop = |(attempt, node): &(Attempt, Option<String>)| {
-            let (via, node, tunnel) = match attempt.place {
-                Place::Node(_) => ("link", node.clone(), None),
-                Place::Tunnel { worker, conn } => {
+            let (via, node, tunnel) = match attempt.target {
+                Target::Node(_) => ("link", node.clone(), None),
+                Target::Tunnel { worker, conn } => {
                     let tunnel = Some(format!("{}-{}", worker.0, conn.number()));
                     match attempt.holder {
                         Some(_) => ("shortcut", node.clone(), tunnel),

@@ -320,12 +320,12 @@ impl InboundLink {
                     let sought = PendingCall { call, endpoint, tried, head, end };
                     self.actions.push_back(Action::Begin(Box::new(sought), None));
                 }
-                call::Action::ToCallee(place, event) => {
-                    self.actions.push_back(Action::Ask(place, call, event));
+                call::Action::ToCallee(target, event) => {
+                    self.actions.push_back(Action::Ask(target, call, event));
                 }
-                call::Action::Leave(place) => self.actions.push_back(Action::Leave(place)),
-                call::Action::Avoid(place) => self.actions.push_back(Action::Avoid(place)),
-                call::Action::Busy(place) => self.actions.push_back(Action::Busy(place)),
+                call::Action::Leave(target) => self.actions.push_back(Action::Leave(target)),
+                call::Action::Avoid(target) => self.actions.push_back(Action::Avoid(target)),
+                call::Action::Busy(target) => self.actions.push_back(Action::Busy(target)),
                 call::Action::ToCaller(event) => self.send_event(stream, event),
                 call::Action::Over(answered) => {
                     let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
@@ -422,8 +422,8 @@ impl Connection for InboundLink {
         self.open(now);
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, place: Option<Placement>) -> bool {
-        let (now, found) = (self.clock.advance(now), place.ok_or(Reason::NotMine));
+    fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {
+        let (now, found) = (self.clock.advance(now), placement.ok_or(Reason::NotMine));
         let mut goes = false;
         self.with_call(StreamId(serial), |call, call_actions| {
             goes = call.on_routed(now, found, call_actions);

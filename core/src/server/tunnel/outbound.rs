@@ -15,7 +15,7 @@ use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel::stage::{Dial, Stage};
 use crate::protocols::tunnel::{self, ClientHandshake, HandshakeEvent, node};
-use crate::routing::{HEADER, Place};
+use crate::routing::{HEADER, Target};
 use crate::server::config::NodeConfig;
 use crate::server::connection::{Action, Connection, Role, Step};
 use crate::server::message::CallId;
@@ -241,8 +241,8 @@ impl OutboundLink {
             // The peer accepts no calls, so another link would not help.
             self.bounce(call, Reason::StreamLimit);
         } else {
-            let place = Place::Node(self.instance);
-            self.actions.extend(events.map(|event| Action::Ask(place, call, event)));
+            let target = Target::Node(self.instance);
+            self.actions.extend(events.map(|event| Action::Ask(target, call, event)));
         }
         true
     }

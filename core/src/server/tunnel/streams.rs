@@ -88,8 +88,8 @@ impl Streams {
                 self.waiting.push_back(Waiting { call, until, request: event, tail: None });
             }
             StreamEvent::Reset(_) => {
-                let place = self.waiting.iter().position(|waiting| waiting.call == call);
-                place.and_then(|place| self.waiting.remove(place));
+                let index = self.waiting.iter().position(|waiting| waiting.call == call);
+                index.and_then(|index| self.waiting.remove(index));
                 self.shrink();
             }
             StreamEvent::Data { .. } | StreamEvent::Trailers(_) => {

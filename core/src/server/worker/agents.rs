@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::rpc;
-use crate::routing::{Place, Protocol, RouteChange, RouteKey};
+use crate::routing::{Protocol, RouteChange, RouteKey, Target};
 use crate::server::admit::{Admission, Admitted};
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
@@ -48,15 +48,15 @@ impl Worker {
         self.serving.insert((key.clone(), conn.number()), conn);
         self.tally.tunnels.opened += 1;
         self.authorize(|it, cx| it.track_tunnel(cx, conn, &key.id));
-        let place = Place::Tunnel { worker: self.id, conn };
+        let target = Target::Tunnel { worker: self.id, conn };
         if let Some(declaration) = self.conns.agent(conn).and_then(AgentConnection::declaration) {
-            self.send_to_node(ToNode::Declared(place, declaration));
+            self.send_to_node(ToNode::Declared(target, declaration));
         }
         if let Some(holder) = holder {
             return self.add_substitute(conn, key.id, holder);
         }
         self.send_urls(conn, &key);
-        self.send_to_node(ToNode::Changed(RouteChange::insert(key, place, 1)));
+        self.send_to_node(ToNode::Changed(RouteChange::insert(key, target, 1)));
         if self.links.nodes() > 1 {
             self.send_node_count(conn);
         }
@@ -77,15 +77,15 @@ impl Worker {
     }
 
     /// Avoids a tunnel that may be dead, and pings it if this worker owns it.
-    pub(super) fn suspect(&mut self, place: Place) {
-        self.loads.suspect(place);
-        if let Place::Tunnel { worker, conn } = place
+    pub(super) fn suspect(&mut self, target: Target) {
+        self.loads.suspect(target);
+        if let Target::Tunnel { worker, conn } = target
             && worker == self.id
         {
             let now = self.clock.now();
             match self.conns.get_mut(conn).map(|entry| &mut entry.kind) {
                 Some(Kind::Agent(agent)) => agent.suspect(now),
-                Some(_) | None => self.send_to_node(ToNode::Trust(place)),
+                Some(_) | None => self.send_to_node(ToNode::Trust(target)),
             }
             self.conns.touch(conn);
         }
@@ -128,8 +128,8 @@ impl Worker {
     pub(super) fn leaves(&mut self, conn: ConnId, key: RouteKey, reason: Reason) {
         self.serving.remove(&(key.clone(), conn.number()));
         if !self.remove_substitute(conn, reason) {
-            let place = Place::Tunnel { worker: self.id, conn };
-            self.send_to_node(ToNode::Changed(RouteChange::remove(key, place)));
+            let target = Target::Tunnel { worker: self.id, conn };
+            self.send_to_node(ToNode::Changed(RouteChange::remove(key, target)));
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, Placement, Remainder};
 use crate::routing::{
-    Failure, HEADER, Place, Protocol, RouteKey, Tried, Upstream, choose, choose_sticky,
+    FailedAttempt, Failure, HEADER, Protocol, RouteKey, Target, Upstream, choose, choose_sticky,
 };
 use crate::server::connection::{Connection, Role};
 use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
@@ -65,11 +65,11 @@ impl Worker {
         if holder.is_some_and(|holder| !self.reroute_lost(holder, &mut pending, node_asked)) {
             return self.send_to_node(ToNode::FindUpstream(pending));
         }
-        let is_healthy = |place| self.links.is_healthy(now, place, &self.loads);
+        let is_healthy = |target| self.links.is_healthy(now, target, &self.loads);
         let ranking = self.health.rank(now, (&pending, forwarded), &self.routes, is_healthy);
         self.report_ejections();
-        for place in &ranking.pings {
-            self.send_ping(&pending, *place);
+        for target in &ranking.pings {
+            self.send_ping(&pending, *target);
         }
         let tried = pending.tried;
         let upstreams = self.routes.upstreams(&pending.endpoint);
@@ -91,7 +91,7 @@ impl Worker {
                 })
                 .or_else(|| choose(upstreams, &self.loads, standing, tried, &mut self.dice))
         };
-        let mut find = |refused_at: &[Tried]| {
+        let mut find = |refused_at: &[FailedAttempt]| {
             let others =
                 (!refused_at.is_empty()).then(|| eligible_upstreams(upstreams, refused_at));
             let upstreams = others.as_deref().unwrap_or(upstreams);
@@ -109,44 +109,44 @@ impl Worker {
         }
         let Some(chosen) = found else { return self.refuse_unrouted(&pending, forwarded) };
         let (has_choice, sticky) = (upstreams.len() > 1, client.is_some());
-        let (place, holder) = if may_substitute && pending.endpoint.protocol == Protocol::Http {
+        let (target, holder) = if may_substitute && pending.endpoint.protocol == Protocol::Http {
             self.substitute(&pending, chosen, &ranking, forwarded)
         } else {
             (chosen.place, None)
         };
         let PendingCall { call, mut head, end, endpoint, .. } = *pending;
-        if place.is_remote() {
+        if target.is_remote() {
             head.fields.push(HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
         let watched = (has_choice || holder.is_some()).then(|| (call, endpoint.clone()));
-        if self.placed(call, Some(Placement { place, holder, endpoint, head: head.clone() })) {
-            self.loads.begin_for(place, holder);
+        if self.placed(call, Some(Placement { target, holder, endpoint, head: head.clone() })) {
+            self.loads.begin_for(target, holder);
             if let Some(watched) = watched {
-                self.health.watch_attempt(now, watched, chosen, (place, holder), sticky);
+                self.health.watch_attempt(now, watched, chosen, (target, holder), sticky);
             }
-            self.tally.sent_to(place);
-            self.send_to_callee(place, call, StreamEvent::Request { head, end });
+            self.tally.sent_to(target);
+            self.send_to_callee(target, call, StreamEvent::Request { head, end });
         }
     }
 
     /// Sends a call that resumes a TCP connection to an upstream that it has not `tried` yet. The
     /// choice ignores the load, which would favor a dead tunnel on every attempt.
     #[cold]
-    fn begin_resuming(&mut self, pending: PendingCall, tried: &[Tried], forwarded: bool) {
+    fn begin_resuming(&mut self, pending: PendingCall, tried: &[FailedAttempt], forwarded: bool) {
         let (PendingCall { call, head, end, endpoint, .. }, now) = (pending, self.clock.now());
         let tried: SortedSet<_> = tried.iter().map(|tried| tried.place).collect();
-        let places = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
-        let (healthy, others): (Vec<_>, Vec<_>) = places
-            .filter(|place| !(tried.contains(place) || forwarded && place.is_remote()))
-            .partition(|place| self.links.is_healthy(now, *place, &self.loads));
-        let places = if healthy.is_empty() { others } else { healthy };
-        let place = places.get(narrow(self.dice.below(wide(places.len())))).copied();
+        let targets = self.routes.upstreams(&endpoint).iter().map(|upstream| upstream.place);
+        let (healthy, others): (Vec<_>, Vec<_>) = targets
+            .filter(|target| !(tried.contains(target) || forwarded && target.is_remote()))
+            .partition(|target| self.links.is_healthy(now, *target, &self.loads));
+        let targets = if healthy.is_empty() { others } else { healthy };
+        let target = targets.get(narrow(self.dice.below(wide(targets.len())))).copied();
         let found =
-            place.map(|place| Placement { place, holder: None, endpoint, head: head.clone() });
-        if let (true, Some(place)) = (self.placed(call, found), place) {
-            self.loads.begin(place);
-            self.tally.sent_to(place);
-            self.send_to_callee(place, call, StreamEvent::Request { head, end });
+            target.map(|target| Placement { target, holder: None, endpoint, head: head.clone() });
+        if let (true, Some(target)) = (self.placed(call, found), target) {
+            self.loads.begin(target);
+            self.tally.sent_to(target);
+            self.send_to_callee(target, call, StreamEvent::Request { head, end });
         }
     }
 
@@ -172,10 +172,11 @@ impl Worker {
 
     /// Notifies a caller on this worker of its call's target, if any. Returns whether the call
     /// should still be sent.
-    fn placed(&mut self, call: CallId, place: Option<Placement>) -> bool {
+    fn placed(&mut self, call: CallId, placement: Option<Placement>) -> bool {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
-        let goes = entry.updated(now, self.wall, &self.snapshot).placed(now, call.serial, place);
+        let goes =
+            entry.updated(now, self.wall, &self.snapshot).placed(now, call.serial, placement);
         self.conns.touch(call.conn);
         goes
     }
@@ -184,7 +185,7 @@ impl Worker {
     ///
     /// A request forwarded by another node is not queued at a full tunnel, because that node may
     /// know another upstream. This also limits the link streams that one endpoint can occupy.
-    pub(super) fn send_to_callee(&mut self, place: Place, call: CallId, event: StreamEvent) {
+    pub(super) fn send_to_callee(&mut self, target: Target, call: CallId, event: StreamEvent) {
         self.health.observe_caller(self.clock.now(), call, &event);
         self.report_ejections();
         if self.has_tenants() {
@@ -192,12 +193,12 @@ impl Worker {
         }
         let waits = !matches!(event, StreamEvent::Request { .. })
             || self.role(call.conn) == Some(Role::Client);
-        match place {
-            Place::Node(instance) => self.send_over_link(instance, call, event),
-            Place::Tunnel { worker, conn } if worker == self.id => {
+        match target {
+            Target::Node(instance) => self.send_over_link(instance, call, event),
+            Target::Tunnel { worker, conn } if worker == self.id => {
                 self.caller_event(conn, call, event, waits);
             }
-            Place::Tunnel { worker, conn: to } => {
+            Target::Tunnel { worker, conn: to } => {
                 let message = if waits {
                     ToWorker::CallerEvent { to, call, event }
                 } else {
@@ -270,10 +271,10 @@ impl Worker {
     /// rest.
     pub(super) fn forward_remainder(&mut self, call: CallId, mut remainder: Box<Remainder>) {
         while let Some(event) = remainder.next() {
-            self.send_to_callee(remainder.place(), call, event);
+            self.send_to_callee(remainder.target(), call, event);
         }
         if remainder.is_over() {
-            self.loads.end(remainder.place());
+            self.loads.end(remainder.target());
         } else {
             self.remainders.insert(call, remainder);
         }
@@ -284,7 +285,7 @@ impl Worker {
 ///
 /// A remote node with several upstreams gets one attempt for each of them. The reason is that the
 /// remote node does not try all its upstreams itself if the request has a body.
-fn eligible_upstreams(upstreams: &[Upstream], refused_at: &[Tried]) -> Vec<Upstream> {
+fn eligible_upstreams(upstreams: &[Upstream], refused_at: &[FailedAttempt]) -> Vec<Upstream> {
     let left = |u: &&Upstream| {
         let mut refusals = refused_at.iter().filter(|refused| refused.place == u.place);
         refusals.clone().count() < usize::try_from(u.weight).unwrap_or(usize::MAX)

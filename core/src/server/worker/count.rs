@@ -9,7 +9,7 @@ use crate::cluster::management::owner;
 use crate::interface::event;
 use crate::interface::host::{Action, Event, Port};
 use crate::interface::log_event::LogEvent;
-use crate::routing::Place;
+use crate::routing::Target;
 use crate::server::connection::{self, Role};
 use crate::server::counts::Counts;
 use crate::server::tally::{LinkState, PortTally, Relayed, Requests, Tally};
@@ -26,8 +26,8 @@ impl Tally {
     }
 
     /// Counts a call in the metrics, as sent to either a local tunnel or another node.
-    pub(super) fn sent_to(&mut self, place: Place) {
-        if place.is_remote() {
+    pub(super) fn sent_to(&mut self, target: Target) {
+        if target.is_remote() {
             self.calls.by_link += 1;
         } else {
             self.calls.by_tunnel += 1;
@@ -151,8 +151,8 @@ impl Worker {
                 return;
             }
             request.node = match request.upstream {
-                Some(Place::Node(instance)) => self.links.node_name(instance),
-                Some(Place::Tunnel { .. }) | None => None,
+                Some(Target::Node(instance)) => self.links.node_name(instance),
+                Some(Target::Tunnel { .. }) | None => None,
             };
         } else if let LogEvent::Refused { reason, .. } | LogEvent::AgentRefused { reason, .. } =
             &event

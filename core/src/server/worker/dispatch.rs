@@ -8,7 +8,7 @@ use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::interface::host::{self, Port};
 use crate::proxy::answer;
-use crate::routing::{Place, RouteKey};
+use crate::routing::{RouteKey, Target};
 use crate::server::check::Check;
 use crate::server::connection::Action;
 use crate::server::message::{ToDriver, ToNode, ToWorker};
@@ -19,16 +19,16 @@ impl Worker {
             Action::Begin(sought, token) => self.begin_call(sought, token),
             Action::Check(check) => self.check(conn, check),
             Action::LogLogin(notice) => self.actions.push_back(ToDriver::LogLogin(notice).send()),
-            Action::Ask(place, call, stream_event) => {
-                self.send_to_callee(place, call, stream_event)
+            Action::Ask(target, call, stream_event) => {
+                self.send_to_callee(target, call, stream_event)
             }
             Action::Answer(call, stream_event) => self.send_to_caller(call, stream_event),
             Action::Detach(call, rest) => self.forward_remainder(call, rest),
-            Action::Leave(place) => self.loads.end(place),
-            Action::Avoid(place) => self.loads.avoid(self.clock.now(), place),
-            Action::Busy(place) => {
-                if self.loads.busy(self.clock.now(), place) {
-                    self.send_to_node(ToNode::Busy(place));
+            Action::Leave(target) => self.loads.end(target),
+            Action::Avoid(target) => self.loads.avoid(self.clock.now(), target),
+            Action::Busy(target) => {
+                if self.loads.busy(self.clock.now(), target) {
+                    self.send_to_node(ToNode::Busy(target));
                 }
             }
             Action::Begun => self.count_request(self.role(conn)),
@@ -46,17 +46,17 @@ impl Worker {
             Action::Serves(endpoint, holder) => self.serves(conn, endpoint, holder),
             Action::Leaves(endpoint, reason) => self.leaves(conn, endpoint, reason),
             Action::AgentState(endpoint, state) => {
-                let place = Place::Tunnel { worker: self.id, conn };
-                self.send_to_node(ToNode::AgentState { endpoint, place, state });
+                let target = Target::Tunnel { worker: self.id, conn };
+                self.send_to_node(ToNode::AgentState { endpoint, target, state });
             }
             Action::History(report) => self.report_to_history(conn, *report),
             Action::Returned(key) => self.send_to_node(ToNode::AgentReturned(key)),
             Action::Silent => {
-                self.send_to_node(ToNode::Suspect(Place::Tunnel { worker: self.id, conn }));
+                self.send_to_node(ToNode::Suspect(Target::Tunnel { worker: self.id, conn }));
             }
             Action::Alive => {
-                let place = Place::Tunnel { worker: self.id, conn };
-                self.send_to_node(ToNode::Trust(place));
+                let target = Target::Tunnel { worker: self.id, conn };
+                self.send_to_node(ToNode::Trust(target));
             }
             Action::Retired => self.retire(conn),
             Action::LinkUp(instance) => self.link_up(instance),
@@ -132,9 +132,9 @@ impl Worker {
                     }
                 });
             }
-            ToWorker::Suspect(place) => self.suspect(place),
-            ToWorker::Trust(place) => self.loads.trust(place),
-            ToWorker::Busy(place) => _ = self.loads.busy(self.clock.now(), place),
+            ToWorker::Suspect(target) => self.suspect(target),
+            ToWorker::Trust(target) => self.loads.trust(target),
+            ToWorker::Busy(target) => _ = self.loads.busy(self.clock.now(), target),
             ToWorker::Shed(count) => self.shed(count),
             ToWorker::DeferMoves => self.defer_moves(),
             ToWorker::AskAllToMove => self.ask_all_to_move(),

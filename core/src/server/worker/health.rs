@@ -13,7 +13,7 @@ use crate::protocols::resume::handshake::Grant;
 use crate::protocols::resume::record::Readers;
 use crate::protocols::rpc::StreamEvent;
 use crate::routing::{
-    EarlyEnds, Ejection, Failure, Outliers, Place, Protocol, Purpose, Rank, RouteKey, Routes,
+    EarlyEnds, Ejection, Failure, Outliers, Protocol, Purpose, Rank, RouteKey, Routes, Target,
     Upstream, Verdict,
 };
 use crate::server::message::{CallId, PendingCall};
@@ -38,7 +38,7 @@ struct Attempt {
     /// The upstream that load balancing chose.
     upstream: (Upstream, Purpose),
     /// The shortcut that carries the call instead of the link to that upstream, if any.
-    shortcut: Option<(Place, Purpose)>,
+    shortcut: Option<(Target, Purpose)>,
     /// Whether the client is bound to its target. Such a client could provoke errors on one copy of
     /// a service alone, so its errors do not count.
     sticky: bool,
@@ -53,11 +53,11 @@ struct Attempt {
 #[derive(Default, Debug)]
 pub(super) struct Ranking {
     /// The targets whose rank is not [`Rank::Normal`].
-    ranks: SortedMap<Place, Rank>,
+    ranks: SortedMap<Target, Rank>,
     /// The number of available tunnels of the nodes that also have unavailable ones.
-    weights: SortedMap<Place, u32>,
+    weights: SortedMap<Target, u32>,
     /// The ejected targets that the worker must ping now.
-    pub(super) pings: Vec<Place>,
+    pub(super) pings: Vec<Target>,
 }
 
 impl Ranking {
@@ -76,8 +76,8 @@ impl Ranking {
         })
     }
 
-    pub(super) fn rank(&self, place: Place) -> Rank {
-        self.ranks.get(&place).copied().unwrap_or(Rank::Normal)
+    pub(super) fn rank(&self, target: Target) -> Rank {
+        self.ranks.get(&target).copied().unwrap_or(Rank::Normal)
     }
 }
 
@@ -88,7 +88,7 @@ impl Health {
         now: Instant,
         (call, forwarded): (&PendingCall, bool),
         routes: &Routes,
-        is_healthy: impl Fn(Place) -> bool,
+        is_healthy: impl Fn(Target) -> bool,
     ) -> Ranking {
         let (endpoint, mut ranking) = (&call.endpoint, Ranking::default());
         let available = routes.availability(endpoint);
@@ -102,7 +102,8 @@ impl Health {
         let mut upstreams = routes.upstreams(endpoint).to_vec();
         upstreams.retain(|one| !(forwarded && one.place.is_remote()));
         let shortcuts = routes.substitutes(endpoint).iter().filter(|_| !forwarded);
-        let mut shortcuts = shortcuts.map(|&(place, _)| Upstream { place, weight: 1 }).collect();
+        let mut shortcuts =
+            shortcuts.map(|&(target, _)| Upstream { place: target, weight: 1 }).collect();
         for group in [&mut upstreams, &mut shortcuts] {
             group.retain_mut(|one| {
                 let tunnels = available.tunnels(*one);
@@ -125,10 +126,10 @@ impl Health {
         } else {
             self.early_ends.review(now, endpoint, &upstreams, &is_healthy, &mut ranking.ranks);
         }
-        for (place, rank) in ranking.ranks.iter_mut() {
-            if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *place) {
+        for (target, rank) in ranking.ranks.iter_mut() {
+            if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *target) {
                 *rank = Rank::Ejected;
-                ranking.pings.push(*place);
+                ranking.pings.push(*target);
             }
         }
         // A node that the call could not reach is a worse choice than any service.
@@ -138,19 +139,19 @@ impl Health {
         ranking
     }
 
-    /// Starts watching an attempt that is sent to `place`. That is either the `chosen` upstream, or
-    /// a shortcut that bypasses the node `holder`.
+    /// Starts watching an attempt that is sent to `target`. That is either the `chosen` upstream,
+    /// or a shortcut that bypasses the node `holder`.
     pub(super) fn watch_attempt(
         &mut self,
         sent: Instant,
         (call, endpoint): (CallId, RouteKey),
         chosen: Upstream,
-        (place, holder): (Place, Option<InstanceId>),
+        (target, holder): (Target, Option<InstanceId>),
         sticky: bool,
     ) {
         let outliers = &mut self.outliers;
         let upstream = (chosen, outliers.begin(sent, &endpoint, chosen.place));
-        let shortcut = holder.map(|_| (place, outliers.begin(sent, &endpoint, place)));
+        let shortcut = holder.map(|_| (target, outliers.begin(sent, &endpoint, target)));
         self.early_ends.begin(&endpoint, chosen);
         let attempt = Attempt {
             endpoint,
@@ -238,10 +239,10 @@ impl Health {
         &mut self,
         now: Instant,
         endpoint: &RouteKey,
-        place: Place,
+        target: Target,
         responded: bool,
     ) {
-        self.outliers.record_ping(now, endpoint, place, responded);
+        self.outliers.record_ping(now, endpoint, target, responded);
     }
 
     /// Returns the next change of an ejection, which the control plane must learn of.
@@ -267,10 +268,10 @@ impl Attempt {
         if let Some(verdict) = verdict {
             self.record_verdict(now, verdict, outliers);
         }
-        let place = self.upstream.0.place;
+        let target = self.upstream.0.place;
         match end {
-            Some(End::Early) if !self.sticky => early_ends.record(now, &self.endpoint, place),
-            Some(End::Normal) => early_ends.clear(&self.endpoint, place),
+            Some(End::Early) if !self.sticky => early_ends.record(now, &self.endpoint, target),
+            Some(End::Normal) => early_ends.clear(&self.endpoint, target),
             Some(End::Early | End::Other) | None => {}
         }
         end.is_some()
@@ -282,8 +283,8 @@ impl Attempt {
         if sticky && verdict == Verdict::Failure {
             verdict = Verdict::Unknown;
         }
-        if let Some((place, purpose)) = shortcut {
-            outliers.record(now, endpoint, Upstream { place, weight: 1 }, purpose, verdict);
+        if let Some((target, purpose)) = shortcut {
+            outliers.record(now, endpoint, Upstream { place: target, weight: 1 }, purpose, verdict);
         }
         // The node may have other agents that can reach their service.
         if upstream.weight > 1 && verdict == Verdict::Unreachable {
@@ -293,8 +294,8 @@ impl Attempt {
         let has_failed = matches!(verdict, Verdict::Failure | Verdict::Unreachable);
         // A silent target is pinged, but TCP has no request that is harmless to every service.
         if has_failed && now.since(sent) >= PATIENCE_MIN && endpoint.protocol == Protocol::Http {
-            for place in shortcut.map(|(place, _)| place).into_iter().chain([upstream.place]) {
-                outliers.mark_silent(endpoint, place);
+            for target in shortcut.map(|(target, _)| target).into_iter().chain([upstream.place]) {
+                outliers.mark_silent(endpoint, target);
             }
         }
     }

@@ -16,7 +16,7 @@ use crate::interface::event::Event;
 use crate::interface::host::{HandshakeFailure, Port};
 use crate::interface::log_event::TlsError;
 use crate::protocols::rpc::Identity;
-use crate::routing::{EndpointId, Place};
+use crate::routing::{EndpointId, Target};
 use crate::server::admit::Admitted;
 use crate::server::connection::Action;
 use crate::server::message::ToNode;
@@ -163,8 +163,8 @@ impl Worker {
             Report::TokenEnded(event) => self.events.push(event),
             Report::Tunnel(..) | Report::Refused(_) if !self.has_history => {}
             Report::Tunnel(endpoint, change) => {
-                let place = Place::Tunnel { worker: self.id, conn };
-                self.observe(Observation::Tunnel(endpoint, place, change));
+                let target = Target::Tunnel { worker: self.id, conn };
+                self.observe(Observation::Tunnel(endpoint, target, change));
             }
             Report::Refused(refusal) => self.report_refusal(refusal),
         }

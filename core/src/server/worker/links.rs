@@ -14,7 +14,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Wire};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
-use crate::routing::{Loads, Peer, PeerHealth, Peers, Place};
+use crate::routing::{Loads, Peer, PeerHealth, Peers, Target};
 use crate::server::message::{CallId, ToNode};
 use crate::server::tally::LinkState;
 use crate::server::tunnel::outbound::OutboundLink;
@@ -63,10 +63,10 @@ impl Links {
     }
 
     /// Returns `true` if nothing suggests that the connection to a target is broken.
-    pub(super) fn is_healthy(&self, now: Instant, place: Place, loads: &Loads) -> bool {
-        match place {
-            Place::Node(instance) => self.standing(instance, now) == Some(PeerHealth::Alive),
-            Place::Tunnel { .. } => !loads.is_degraded(place),
+    pub(super) fn is_healthy(&self, now: Instant, target: Target, loads: &Loads) -> bool {
+        match target {
+            Target::Node(instance) => self.standing(instance, now) == Some(PeerHealth::Alive),
+            Target::Tunnel { .. } => !loads.is_degraded(target),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::routing::{self, Place, RouteKey};
+use crate::routing::{self, RouteKey, Target};
 use crate::server::message::{CallId, PendingCall};
 use core::time::Duration;
 use http::Method;
@@ -28,7 +28,7 @@ pub(super) struct Pings {
 struct Ping {
     call: CallId,
     endpoint: RouteKey,
-    place: Place,
+    target: Target,
     due: Instant,
 }
 
@@ -43,8 +43,8 @@ impl Pings {
 }
 
 impl Worker {
-    /// Pings the service behind `place`, which the call `bypassing` would otherwise have probed.
-    pub(super) fn send_ping(&mut self, bypassing: &PendingCall, place: Place) {
+    /// Pings the service behind `target`, which the call `bypassing` would otherwise have probed.
+    pub(super) fn send_ping(&mut self, bypassing: &PendingCall, target: Target) {
         let (endpoint, mut fields) = (bypassing.endpoint.clone(), Fields::new());
         // The agent's access rule may require the client's address.
         for name in ["host", rules::CLIENT] {
@@ -53,16 +53,16 @@ impl Worker {
             }
         }
         fields.push(b"user-agent", USER_AGENT.as_bytes());
-        if place.is_remote() {
+        if target.is_remote() {
             fields.push(routing::HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
         let call = CallId { serial: SERIAL_MIN + self.pings.sent, ..bypassing.call };
         self.pings.sent += 1;
         let due = self.clock.now() + TIMEOUT;
-        self.pings.open.insert(call.serial, Ping { call, endpoint, place, due });
+        self.pings.open.insert(call.serial, Ping { call, endpoint, target, due });
         // The target `*` crashes Node.js services that pass it to a URL parser.
         let head = RequestHead::new(Method::OPTIONS, b"/", fields);
-        self.send_to_callee(place, call, StreamEvent::Request { head, end: true });
+        self.send_to_callee(target, call, StreamEvent::Request { head, end: true });
     }
 
     /// Handles a stream event from the target of a ping.
@@ -84,13 +84,13 @@ impl Worker {
     }
 
     fn finish_ping(&mut self, serial: u64, responded: bool) {
-        let Some(Ping { call, endpoint, place, .. }) = self.pings.open.remove(&serial) else {
+        let Some(Ping { call, endpoint, target, .. }) = self.pings.open.remove(&serial) else {
             return;
         };
-        self.health.record_ping(self.clock.now(), &endpoint, place, responded);
+        self.health.record_ping(self.clock.now(), &endpoint, target, responded);
         // The target ignores the reset if the call has already ended.
         let reset = Reset { reason: Reason::Canceled, started: true };
-        self.send_to_callee(place, call, StreamEvent::Reset(reset));
+        self.send_to_callee(target, call, StreamEvent::Reset(reset));
     }
 }
 

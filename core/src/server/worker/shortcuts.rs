@@ -12,7 +12,9 @@ use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::ClientHandshake;
-use crate::routing::{EXACT_WEIGHT_MAX, EndpointId, Failure, Place, RouteKey, Tried, Upstream};
+use crate::routing::{
+    EXACT_WEIGHT_MAX, EndpointId, FailedAttempt, Failure, RouteKey, Target, Upstream,
+};
 use crate::server::admit::Admitted;
 use crate::server::connection::{Connection as _, Role};
 use crate::server::message::{PendingCall, ToNode, ToWorker};
@@ -45,17 +47,17 @@ impl Worker {
         let shortcut = Shortcut { endpoint: endpoint.clone(), node, kind };
         self.shortcuts.open.insert(conn, shortcut.clone());
         self.events.push(event::Event::ShortcutOpened { shortcut });
-        let place = Place::Tunnel { worker: self.id, conn };
-        self.send_to_node(ToNode::Shortcut { endpoint, place, holder: Some(holder) });
+        let target = Target::Tunnel { worker: self.id, conn };
+        self.send_to_node(ToNode::Shortcut { endpoint, target, holder: Some(holder) });
     }
 
     /// Stops using the tunnel `conn` as a substitute. Returns `false` if it is a regular tunnel.
     pub(super) fn remove_substitute(&mut self, conn: ConnId, reason: Reason) -> bool {
         let Some(shortcut) = self.shortcuts.open.remove(&conn) else { return false };
-        let (endpoint, place) =
-            (shortcut.endpoint.clone(), Place::Tunnel { worker: self.id, conn });
+        let (endpoint, target) =
+            (shortcut.endpoint.clone(), Target::Tunnel { worker: self.id, conn });
         self.events.push(event::Event::ShortcutClosed { shortcut, reason });
-        self.send_to_node(ToNode::Shortcut { endpoint, place, holder: None });
+        self.send_to_node(ToNode::Shortcut { endpoint, target, holder: None });
         true
     }
 
@@ -68,10 +70,10 @@ impl Worker {
         chosen: Upstream,
         ranking: &Ranking,
         forwarded: bool,
-    ) -> (Place, Option<InstanceId>) {
+    ) -> (Target, Option<InstanceId>) {
         let (now, link, endpoint) = (self.clock.now(), pending.call.conn, &pending.endpoint);
-        let rank = |place| ranking.rank(place);
-        if let Place::Node(instance) = chosen.place
+        let rank = |target| ranking.rank(target);
+        if let Target::Node(instance) = chosen.place
             && let Some(shortcut) =
                 self.routes.choose_shortcut(endpoint, chosen, &self.loads, rank, &mut self.dice)
             && self.is_healthy(chosen.place)
@@ -97,25 +99,25 @@ impl Worker {
     ///
     /// The owning node does not see the calls that hang on a shortcut, so its load balancing would
     /// send the dead agent as many calls again.
-    pub(super) fn last_resorts(&self, call: &PendingCall, may_substitute: bool) -> Vec<Place> {
+    pub(super) fn last_resorts(&self, call: &PendingCall, may_substitute: bool) -> Vec<Target> {
         let shortcuts = self.routes.substitutes(&call.endpoint);
         // A call can find a shortcut silent before the control plane has told this worker.
-        let fails = |&(place, _): &(Place, InstanceId)| {
-            self.loads.is_degraded(place) || call.tried.is_some_and(|tried| tried.place == place)
+        let fails = |&(target, _): &(Target, InstanceId)| {
+            self.loads.is_degraded(target) || call.tried.is_some_and(|tried| tried.place == target)
         };
         if !shortcuts.iter().any(fails) {
             return Vec::new();
         }
         let is_doubted = |node| {
-            let mut its = shortcuts.iter().filter(|(_, holder)| Place::Node(*holder) == node);
+            let mut its = shortcuts.iter().filter(|(_, holder)| Target::Node(*holder) == node);
             its.clone().any(fails) && (!may_substitute || its.all(fails))
         };
-        let places = self.routes.upstreams(&call.endpoint).iter().map(|upstream| upstream.place);
-        places.filter(|place| is_doubted(*place) || !self.is_healthy(*place)).collect()
+        let targets = self.routes.upstreams(&call.endpoint).iter().map(|upstream| upstream.place);
+        targets.filter(|target| is_doubted(*target) || !self.is_healthy(*target)).collect()
     }
 
-    fn is_healthy(&self, place: Place) -> bool {
-        self.links.is_healthy(self.clock.now(), place, &self.loads)
+    fn is_healthy(&self, target: Target) -> bool {
+        self.links.is_healthy(self.clock.now(), target, &self.loads)
     }
 
     /// Returns the number of tunnels that this node holds for `endpoint`.
@@ -124,8 +126,8 @@ impl Worker {
     }
 
     /// Offers the agent of `tunnel` a shortcut to the entry node `first`, or withdraws the offer.
-    pub(super) fn offer_shortcut(&mut self, tunnel: Place, first: InstanceId, wanted: bool) {
-        let Place::Tunnel { worker, conn } = tunnel else { return };
+    pub(super) fn offer_shortcut(&mut self, tunnel: Target, first: InstanceId, wanted: bool) {
+        let Target::Tunnel { worker, conn } = tunnel else { return };
         if worker == self.id {
             self.with_agent(conn, |it, now| it.send(now, rpc::Input::Shortcut(first, wanted)));
         } else {
@@ -139,7 +141,7 @@ impl Worker {
         let (now, Admitted { key, answer, token, shortcut, origin }) = (self.clock.now(), admitted);
         let may = self.shortcuts.may_splice(&key) && self.tunnels_of(&key) > 0;
         if let Some(shortcut) =
-            shortcut.filter(|one| may && self.is_healthy(Place::Node(one.first)))
+            shortcut.filter(|one| may && self.is_healthy(Target::Node(one.first)))
             && let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|one| &mut one.kind)
             && let Some((peer, early, outbox)) = agent.switch_to_raw(now, answer)
             && let Some((other, to, seed)) = self.dial_peer(shortcut.first)
@@ -201,17 +203,17 @@ impl Worker {
         call: &mut PendingCall,
         waited: bool,
     ) -> bool {
-        let place = Place::Node(holder);
+        let target = Target::Node(holder);
         let mut others =
-            self.routes.upstreams(&call.endpoint).iter().filter(|one| one.place != place);
+            self.routes.upstreams(&call.endpoint).iter().filter(|one| one.place != target);
         let better = others.clone().any(|one| self.is_healthy(one.place));
         if waited {
-            let last = Tried { place, failure: Failure::Unreached };
-            call.tried = (better || !self.is_healthy(place)).then_some(last);
+            let last = FailedAttempt { place: target, failure: Failure::Unreached };
+            call.tried = (better || !self.is_healthy(target)).then_some(last);
         } else if others.next().is_some() {
             // Record the bypassed node as no longer serving the endpoint. That makes the call wait
             // for a route update even though other upstreams are known.
-            call.tried = Some(Tried { place, failure: Failure::Stale });
+            call.tried = Some(FailedAttempt { place: target, failure: Failure::Stale });
         }
         waited || better
     }

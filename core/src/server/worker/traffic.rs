@@ -5,7 +5,7 @@ use crate::basics::time::Instant;
 use crate::cluster::management::Registry;
 use crate::proxy::call::Outcome;
 use crate::proxy::traffic::Sample;
-use crate::routing::Place;
+use crate::routing::Target;
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
 
@@ -15,9 +15,9 @@ impl Worker {
         self.tally.end(outcome);
         if let Some(trace) = &mut sample.trace {
             for (attempt, node) in &mut trace.attempts {
-                let holder = match attempt.place {
-                    Place::Node(instance) => Some(instance),
-                    Place::Tunnel { .. } => attempt.holder,
+                let holder = match attempt.target {
+                    Target::Node(instance) => Some(instance),
+                    Target::Tunnel { .. } => attempt.holder,
                 };
                 *node = holder.and_then(|instance| self.links.node_name(instance));
             }

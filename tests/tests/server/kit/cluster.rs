@@ -6,7 +6,7 @@ use pico_core::host::{Address, Port};
 use pico_core::id::{InstanceId, StreamId, WorkerId};
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::{Message, Worker};
-use pico_core::routing::{Change, Peer, PeerHealth, Peers, Place, Upstream};
+use pico_core::routing::{Change, Peer, PeerHealth, Peers, Target, Upstream};
 use pico_core::rpc::StreamEvent;
 use pico_core::server::Settings;
 use std::collections::BTreeSet;
@@ -117,7 +117,7 @@ impl Cluster {
     }
 
     fn put(&mut self, node: usize, endpoint: &str, to: InstanceId, weight: u32) {
-        let upstream = Upstream { place: Place::Node(to), weight };
+        let upstream = Upstream { place: Target::Node(to), weight };
         let change = Change::Put(endpoint.parse().unwrap(), upstream);
         self.nodes[node].write_to(Address::Node, Message::Node(ToNode::Changed(change.into())));
     }

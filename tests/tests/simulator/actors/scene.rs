@@ -11,7 +11,7 @@ use pico_sim::actors::{
 };
 use pico_sim::case::{Case, Fault, Kind, Load, Member, Role, Shape, Span, Swarm, Way};
 use pico_sim::draw::Draw as _;
-use pico_sim::kernel::{MachineId, Place, Trace, World};
+use pico_sim::kernel::{Location, MachineId, Trace, World};
 use std::collections::VecDeque;
 
 /// The faults to inject into the simulation.
@@ -104,8 +104,8 @@ impl Scene {
             Target::Addresses(to)
         };
         let config = ClientConfig::new(play.work.clone(), false, (0, 1), 3, to);
-        let place = play.place(Role::Client, 0);
-        play.client = play.world.add_machine(place, "client", |seed, now| {
+        let location = play.location(Role::Client, 0);
+        play.client = play.world.add_machine(location, "client", |seed, now| {
             Client::new(ActorClock::new(now, Instant::ZERO), seed, config)
         });
         play
@@ -124,38 +124,38 @@ impl Scene {
 }
 
 impl Play {
-    fn place(&mut self, role: Role, at: usize) -> Place {
+    fn location(&mut self, role: Role, at: usize) -> Location {
         let process = self.world.process(Member { role, at });
-        Place { process, address: Address::Node }
+        Location { process, address: Address::Node }
     }
 
     fn add_service(&mut self, at: usize, scene: &Scene) -> SocketAddr {
-        let place = self.place(Role::Service, at);
+        let location = self.location(Role::Service, at);
         let (work, defect) = (self.work.clone(), scene.defect);
         let served = ServiceId { name: format!("service-{at}"), restarts: 3 };
-        let machine = self.world.add_machine(place, "service", |seed, now| {
+        let machine = self.world.add_machine(location, "service", |seed, now| {
             let actor_clock = ActorClock::new(now, Instant::ZERO);
             Service::new(actor_clock, seed, work, served, 0).with(defect)
         });
         let to = address(Role::Service, at, 80);
         self.world.listen(to, Port::Proxy, vec![machine]);
         self.services.push(machine);
-        let place = self.place(Role::Node, at);
-        let door = self.world.add_machine(place, "door", |_, _| Door::default());
+        let location = self.location(Role::Node, at);
+        let door = self.world.add_machine(location, "door", |_, _| Door::default());
         self.world.listen(address(Role::Node, at, 8003), Port::Admin, vec![door]);
         self.doors.push(door);
         to
     }
 
     fn add_balancer(&mut self) -> SocketAddr {
-        let place = self.place(Role::Balancer, 0);
+        let location = self.location(Role::Balancer, 0);
         let backend = |at| Backend {
             proxy: address(Role::Service, at, 80),
             upstream: address(Role::Service, at, 81),
             admin: address(Role::Node, at, 8003),
         };
         let backends = vec![backend(0), backend(1)];
-        let machine = self.world.add_machine(place, "balancer", |_, now| {
+        let machine = self.world.add_machine(location, "balancer", |_, now| {
             Balancer::new(ActorClock::new(now, Instant::ZERO), backends, Duration::from_secs(3))
         });
         let to = address(Role::Balancer, 0, 80);

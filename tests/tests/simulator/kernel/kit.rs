@@ -8,7 +8,7 @@ use pico_core::host::{Action, Address, Fault, Host, Input, Interest, Port, Wire}
 use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side, WorkerId};
 use pico_core::{Instant, Machine, Outbox};
 use pico_sim::case::{Case, Link, Member, Role, Span};
-use pico_sim::kernel::{MachineId, Place, ProcessId, Trace, World};
+use pico_sim::kernel::{Location, MachineId, ProcessId, Trace, World};
 use std::collections::{BTreeSet, VecDeque};
 
 /// An event that a [`Puppet`] has observed.
@@ -308,8 +308,8 @@ pub(crate) fn add_puppet_at(
     address: Address,
     name: &str,
 ) -> MachineId {
-    let place = Place { process: world.process(member), address };
-    let machine = world.add_machine(place, name, |_, now| Puppet { now, ..Puppet::default() });
+    let location = Location { process: world.process(member), address };
+    let machine = world.add_machine(location, name, |_, now| Puppet { now, ..Puppet::default() });
     if address == Address::Node {
         world.listen(address_of(member), Port::Proxy, vec![machine]);
         world.bind(address_of(member), machine);

@@ -15,7 +15,7 @@ use pico_sim::actors::{
     ActorClock, Client, ClientConfig, Outcome, Record, Service, ServiceId, Target, Workload,
 };
 use pico_sim::case::{Case, Kind, Link, Load, Member, Role, Shape, Swarm};
-use pico_sim::kernel::{MachineId, Place, Trace, World};
+use pico_sim::kernel::{Location, MachineId, Trace, World};
 
 const REQUESTS: u64 = 40;
 
@@ -37,7 +37,7 @@ fn talk(number: u64, swarm: &Swarm) -> (World, MachineId, MachineId) {
     let mut world = World::new(&case, Trace::default());
     let [left, right] = [Role::Client, Role::Service].map(|role| {
         let process = world.process(Member { role, at: 0 });
-        Place { process, address: Address::Node }
+        Location { process, address: Address::Node }
     });
     let to = SocketAddr::new(Member { role: Role::Service, at: 0 }.ip(), 80);
     let actor_clock = |now| ActorClock::new(now, Instant::ZERO);

@@ -29,8 +29,8 @@ impl Agent {
             else {
                 return Ok(());
             };
-            let place = item.location(item.at);
-            Err(format!("{place}: duplicate listener: same endpoint and addr as at {at}"))
+            let location = item.location(item.at);
+            Err(format!("{location}: duplicate listener: same endpoint and addr as at {at}"))
         };
         for item in &layers.listeners {
             let is_path = |entry: &&Entry| entry.name == "addr" && Folder::is_path(&entry.text);
@@ -63,8 +63,8 @@ impl Agent {
                     if own.is_none() && layers.is_given(&format!("service.{key}")) {
                         errors.add(format!("service.tls.{why}"));
                     } else {
-                        let place = item.location(own.map_or(item.at, |entry| entry.at));
-                        errors.add(format!("{place}: tls.{why}"));
+                        let location = item.location(own.map_or(item.at, |entry| entry.at));
+                        errors.add(format!("{location}: tls.{why}"));
                     }
                 }
             }

@@ -134,8 +134,8 @@ impl Agent {
             };
             result.map_err(|why| item.error(entry, why))?;
         }
-        let place = item.location(entries.first().map_or(item.at, |entry| entry.at));
-        self.add_route(index, draft).map_err(|why| format!("{place}: {ROUTES}: {why}"))
+        let location = item.location(entries.first().map_or(item.at, |entry| entry.at));
+        self.add_route(index, draft).map_err(|why| format!("{location}: {ROUTES}: {why}"))
     }
 
     /// Returns a route with the settings that it inherits from the agent and from its listener.

@@ -5,7 +5,7 @@ use super::health_check::{NOT_FOR_TCP, ServiceHealth};
 use super::{Agent, HttpVersion, KEYS, endpoint_id};
 use crate::config::listener_item::ListenerItem;
 use crate::config::{ConfigErrors, Refusal};
-use crate::parse::address::{place, service, unix_service};
+use crate::parse::address::{parse_authority, service, unix_service};
 use crate::parse::suggest::keyword;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, ListenerOptions, Service, TcpOptions};
@@ -248,7 +248,7 @@ fn tcp_service(text: &str) -> Result<Service, String> {
         return Err("expected a port or HOST:PORT for a TCP service, not a URL".into());
     }
     if !addr.bytes().all(|byte| byte.is_ascii_digit()) && !addr.starts_with(':') {
-        place(addr, None)?;
+        parse_authority(addr, None)?;
     }
     Ok(service(addr)?.0)
 }

@@ -254,8 +254,10 @@ impl Load {
         }
         while self.dialing < DIALS_MAX && self.pending_dials.front().is_some_and(|at| *at <= now) {
             self.pending_dials.pop_front();
-            let places = &self.share.places;
-            let Some(to) = places.get(self.failures % places.len().max(1)).copied() else { return };
+            let addresses = &self.share.places;
+            let Some(to) = addresses.get(self.failures % addresses.len().max(1)).copied() else {
+                return;
+            };
             let wire = self.share.plan.wire();
             let (http2, tls) = (self.share.plan.streams > 0, wire != Wire::Plain);
             let http = Client::new(now, Arc::clone(&self.limits), http2, tls);

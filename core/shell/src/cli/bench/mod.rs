@@ -52,7 +52,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         );
     }
     process::raise_descriptors();
-    let places = names::resolve_blocking::<P>(&plan.host, plan.port)?;
+    let addresses = names::resolve_blocking::<P>(&plan.host, plan.port)?;
     let (clock, post) = (Clock::start(), Post::new(plan.workers));
     let (sender, reports) = channel();
     let mut threads = Threads::default();
@@ -63,7 +63,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let connections =
             plan.connections / workers + usize::from(number < plan.connections % workers);
         let me = (u64::from(worker), u64::from(plan.workers));
-        let share = Share { plan: Arc::clone(&plan), places: places.clone(), connections, me };
+        let share = Share { plan: Arc::clone(&plan), places: addresses.clone(), connections, me };
         let load = Load::new(share, sender.clone());
         let wires = Wires::plain().dialling(Arc::clone(&profiles));
         let me = Address::Worker(WorkerId(worker));

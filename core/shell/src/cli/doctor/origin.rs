@@ -52,7 +52,7 @@ impl Origin {
 
     pub(super) fn url(&self) -> String {
         let (scheme, default) = if self.secure { ("https", ":443") } else { ("http", ":80") };
-        let place = format_host_port(&self.host, self.port);
-        format!("{scheme}://{}", place.strip_suffix(default).unwrap_or(&place))
+        let authority = format_host_port(&self.host, self.port);
+        format!("{scheme}://{}", authority.strip_suffix(default).unwrap_or(&authority))
     }
 }

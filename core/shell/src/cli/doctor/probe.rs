@@ -32,9 +32,9 @@ pub(super) fn identify(mut client: Client, host: &str, to: SocketAddr, secure: b
     // The request has no credentials, and another program is unlikely to have a valid certificate.
     client.tls.insecure = true;
     client.hosts.insert(host.into(), vec![to.ip()]);
-    let (scheme, place) =
+    let (scheme, authority) =
         (if secure { "https" } else { "http" }, format_host_port(host, to.port()));
-    let Ok(url) = Url::parse(&format!("{scheme}://{place}{PATH}")) else {
+    let Ok(url) = Url::parse(&format!("{scheme}://{authority}{PATH}")) else {
         return Responder::Unknown;
     };
     match client.send(Request::new(Method::GET, url)) {

@@ -93,10 +93,10 @@ pub(super) fn endpoint(
         lines = reach.get(id, protocol).map(reach::lines).unwrap_or_default();
         let state = problem(problems, id, protocol);
         note = state.map(|state| format!("{id} is {state}; see pico status top {id}"));
-        for place in found.places {
-            let node = marked(place.node, place.this);
-            let state = place.state + &avoided(place.unavailable, place.ejected);
-            table.row([node, state, place.upstreams.to_string()]);
+        for target in found.places {
+            let node = marked(target.node, target.this);
+            let state = target.state + &avoided(target.unavailable, target.ejected);
+            table.row([node, state, target.upstreams.to_string()]);
         }
         Page { total: found.nodes_total, next: None, complete: true }
     })?;

@@ -108,11 +108,11 @@ impl Replica {
             return self.state.remove(&op.endpoint).is_some();
         }
         match self.state.entry(op.endpoint.clone()) {
-            Entry::Vacant(place) => {
-                place.insert(op.weight);
+            Entry::Vacant(entry) => {
+                entry.insert(op.weight);
                 true
             }
-            Entry::Occupied(mut place) => place.insert(op.weight) != op.weight,
+            Entry::Occupied(mut entry) => entry.insert(op.weight) != op.weight,
         }
     }
 

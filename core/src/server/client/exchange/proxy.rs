@@ -159,9 +159,9 @@ impl Exchange {
         &mut self,
         client: &mut Client,
         serial: u64,
-        place: Option<Placement>,
+        placement: Option<Placement>,
     ) -> bool {
-        let found = place.ok_or(client.admission.no_upstream_reason());
+        let found = placement.ok_or(client.admission.no_upstream_reason());
         let call = self.request.call.as_mut().filter(|_| serial == self.serial);
         call.is_some_and(|call| call.on_routed(client.clock.now(), found, &mut client.call_actions))
     }

@@ -12,7 +12,7 @@ struct Node {
     routes: Routes,
     ids: ConnIds,
     /// The node's tunnels, each with the endpoint that it serves.
-    held: Vec<(RouteKey, Place)>,
+    held: Vec<(RouteKey, Target)>,
 }
 
 impl Node {
@@ -29,12 +29,12 @@ impl Node {
     /// Connects an agent to `worker`, and reports the same change `times` times.
     fn connect(&mut self, now: Instant, worker: usize, endpoint: RouteKey, times: u64) {
         let worker = WorkerId(u16::try_from(worker).expect("small count fits"));
-        let place = Place::Tunnel { worker, conn: self.ids.issue() };
-        let put = RouteChange { key: endpoint.clone(), place, weight: Some(1) };
+        let target = Target::Tunnel { worker, conn: self.ids.issue() };
+        let put = RouteChange { key: endpoint.clone(), target, weight: Some(1) };
         for _ in 0..times {
             self.change(now, &put);
         }
-        self.held.push((endpoint, place));
+        self.held.push((endpoint, target));
     }
 
     /// Connects an agent to a random worker, for one of 20 endpoints.
@@ -48,8 +48,8 @@ impl Node {
         if self.held.is_empty() {
             return false;
         }
-        let (endpoint, place) = self.held.swap_remove(any(dice, self.held.len()));
-        self.change(now, &RouteChange { key: endpoint, place, weight: None });
+        let (endpoint, target) = self.held.swap_remove(any(dice, self.held.len()));
+        self.change(now, &RouteChange { key: endpoint, target, weight: None });
         true
     }
 
@@ -66,9 +66,11 @@ impl Node {
             "nodes without upstreams must be removed"
         );
         for (worker, count) in (0..).map(WorkerId).zip(&self.balance.tunnels) {
-            let here =
-                |place: &Place| matches!(place, Place::Tunnel { worker: at, .. } if *at == worker);
-            let held = self.held.iter().filter(|(_, place)| here(place)).count();
+            let here = |target: &Target| {
+                matches!(target, Target::Tunnel { worker: at, .. }
+                    if *at == worker)
+            };
+            let held = self.held.iter().filter(|(_, target)| here(target)).count();
             assert_eq!(*count, wide(held), "{worker:?}");
         }
     }
@@ -82,8 +84,8 @@ fn remote(upstreams: &[Upstream]) -> u64 {
 /// Returns a route change that adds another node as an upstream of an endpoint, with the given
 /// weight.
 fn elsewhere(instance: u64, number: u64, weight: u32) -> RouteChange {
-    let (key, place) = (endpoint(number), Place::Node(InstanceId(instance)));
-    RouteChange { key, place, weight: (weight > 0).then_some(weight) }
+    let (key, target) = (endpoint(number), Target::Node(InstanceId(instance)));
+    RouteChange { key, target, weight: (weight > 0).then_some(weight) }
 }
 
 fn endpoint(number: u64) -> RouteKey {

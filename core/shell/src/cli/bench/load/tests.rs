@@ -12,8 +12,8 @@ fn at(millis: u64) -> Instant {
 
 fn load(rate: Option<u64>) -> (Load, Receiver<Report>) {
     let plan = Plan::with(rate);
-    let places = vec!["127.0.0.1:1".parse().unwrap()];
-    let share = Share { plan: Arc::new(plan), places, connections: 1, me: (0, 1) };
+    let addresses = vec!["127.0.0.1:1".parse().unwrap()];
+    let share = Share { plan: Arc::new(plan), places: addresses, connections: 1, me: (0, 1) };
     let (sender, reports) = channel();
     (Load::new(share, sender), reports)
 }
