@@ -219,10 +219,10 @@
   file: core/src/protocols/rpc/send.rs
   find: |-
     if !stream.has_queued_data() {
-                while self.room > 0
+                while self.write_capacity > 0
   replace: |-
-    if !stream.has_queued_data() || self.room == 0 {
-                while self.room > 0
+    if !stream.has_queued_data() || self.write_capacity == 0 {
+                while self.write_capacity > 0
   killed-by: { tests: [rpc::lifecycle] }
 - name: answered-ping-stays-pending
   file: core/src/protocols/rpc/receive.rs
@@ -954,7 +954,7 @@
 - name: nodes-that-consider-each-other-dead-do-not-refute
   file: core/src/cluster/gossip/states.rs
   find: self.append(reply, &Message::Member(self.me.clone()));
-  replace: drop(reply.room());
+  replace: drop(reply.capacity());
   killed-by: { tests: [gossip::messages, simulator::regressions] }
 - name: snapshot-omits-later-operations
   file: core/src/cluster/gossip/snapshots.rs

@@ -319,7 +319,7 @@ impl Connection {
 
     /// Reads once if the host can accept data, and then writes as much as the socket accepts.
     fn transfer(&mut self, host: &mut impl Host, now: Instant, conn: ConnId) -> io::Result<()> {
-        if !self.has_received_fin && host.room(conn) > 0 {
+        if !self.has_received_fin && host.read_capacity(conn) > 0 {
             let mut buffer = [0; 16 * 1024];
             match self.stream.read(&mut buffer) {
                 Ok(0) => {

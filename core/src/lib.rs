@@ -102,7 +102,7 @@
 //! ## Reading and backpressure
 //!
 //! Before reading a socket, the driver checks its read capacity with
-//! [`Host::room`](host::Host::room). At zero it stops reading until
+//! [`Host::read_capacity`](host::Host::read_capacity). At zero it stops reading until
 //! [`Action::Read`](host::Action::Read), and TCP flow control slows the peer down. Inside Pico,
 //! bodies move against per-stream flow-control credit, so a slow client does not block the other
 //! calls on a tunnel.

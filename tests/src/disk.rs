@@ -234,12 +234,12 @@ impl Write for File {
     fn write(&mut self, mut bytes: &[u8]) -> io::Result<usize> {
         // A full disk has room only in the file's last sector.
         if self.disk.0.borrow().fault == Some(DiskFault::Full) {
-            let room = self.length.next_multiple_of(SECTOR).saturating_sub(self.position);
-            if room == 0 {
+            let capacity = self.length.next_multiple_of(SECTOR).saturating_sub(self.position);
+            if capacity == 0 {
                 sometimes!(DiskFull);
                 return Err(ErrorKind::StorageFull.into());
             }
-            bytes = &bytes[..bytes.len().min(room)];
+            bytes = &bytes[..bytes.len().min(capacity)];
         }
         self.disk.submit(Operation::Write(self.inode, self.position, bytes.into()))?;
         self.position += bytes.len();

@@ -58,7 +58,7 @@ impl<H: Host> Turn<H> for Queues<H::Letter> {
         if let Some(event) = self.events.pop_front() {
             return Some(event);
         }
-        if self.received.front().is_some_and(|(conn, _)| host.room(*conn) > 0) {
+        if self.received.front().is_some_and(|(conn, _)| host.read_capacity(*conn) > 0) {
             return self.received.pop_front().map(|(conn, bytes)| Input::Received { conn, bytes });
         }
         while let Some(conn) = self.writing.last().copied() {

@@ -120,7 +120,7 @@ pub(super) trait Connection {
     fn outbox(&self) -> Option<&Outbox>;
 
     /// Returns how many bytes the connection can accept from its socket now.
-    fn room(&self) -> usize;
+    fn read_capacity(&self) -> usize;
 
     /// Returns `true` if the connection is not established yet.
     fn is_dialing(&self) -> bool;
@@ -371,7 +371,7 @@ impl Io {
     pub(super) fn feed(&mut self, conn: ConnId, state: &mut dyn Connection, event: Event) {
         state.feed(self.now(), event);
         if let Some(socket) = self.sockets.get_mut(conn) {
-            socket.interest.tell(conn, state.outbox(), state.room(), &mut self.actions);
+            socket.interest.tell(conn, state.outbox(), state.read_capacity(), &mut self.actions);
         }
         self.mark(conn);
     }
@@ -389,7 +389,7 @@ impl Io {
     /// the connection's next deadline. Does nothing if the connection has been closed.
     pub(super) fn settle(&mut self, conn: ConnId, state: Option<&impl Connection>) {
         let Some((socket, state)) = self.sockets.get_mut(conn).zip(state) else { return };
-        socket.interest.tell(conn, state.outbox(), state.room(), &mut self.actions);
+        socket.interest.tell(conn, state.outbox(), state.read_capacity(), &mut self.actions);
         let deadline = state.deadline();
         if deadline.is_some_and(|at| socket.wanted.is_none_or(|wanted| at < wanted)) {
             socket.wanted = deadline;

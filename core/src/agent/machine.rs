@@ -516,7 +516,7 @@ impl Host for Agent {
     }
 
     fn room(&self, conn: ConnId) -> usize {
-        self.connection(conn).map_or(0, Connection::room)
+        self.connection(conn).map_or(0, Connection::read_capacity)
     }
 
     fn awaits_rest(&self, conn: ConnId) -> bool {

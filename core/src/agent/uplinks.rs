@@ -589,8 +589,8 @@ impl Connection for Uplink {
         self.stage.outbox()
     }
 
-    fn room(&self) -> usize {
-        self.stage.room()
+    fn read_capacity(&self) -> usize {
+        self.stage.read_capacity()
     }
 
     fn is_dialing(&self) -> bool {

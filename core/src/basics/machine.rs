@@ -51,7 +51,7 @@ pub(crate) fn next_action<A>(actions: &mut VecDeque<A>, idle: bool) -> Option<A>
 /// The driver's side of one event loop iteration: it supplies inputs and executes actions.
 ///
 /// Both methods receive the machine so that the driver can query how much to read
-/// ([`Host::room`](crate::host::Host::room)) and what to write
+/// ([`Host::read_capacity`](crate::host::Host::read_capacity)) and what to write
 /// ([`Host::outbox`](crate::host::Host::outbox)).
 #[doc(alias = "Driver")]
 pub trait Turn<M: Machine> {

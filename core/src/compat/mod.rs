@@ -5,6 +5,7 @@
 pub(crate) mod agent;
 pub(crate) mod aliases;
 pub(crate) mod letter;
+mod methods;
 pub mod prefetch;
 mod principal;
 pub(crate) mod quotas;

@@ -82,7 +82,7 @@ macro_rules! wrap_host {
             }
 
             fn room(&self, conn: $crate::basics::id::ConnId) -> usize {
-                self.0.room(conn)
+                self.0.read_capacity(conn)
             }
 
             fn awaits_rest(&self, conn: $crate::basics::id::ConnId) -> bool {

@@ -13,7 +13,7 @@
 //! 2. Pass in the messages that other hosts have sent, and the datagrams that have arrived.
 //! 3. Accept connections, and report each as [`Input::Accepted`]. Each host needs its own
 //!    [`ConnIds`](crate::id::ConnIds), and its own table of sockets.
-//! 4. Read each socket whose [read capacity](Host::room) is not zero. Report data as
+//! 4. Read each socket whose [read capacity](Host::read_capacity) is not zero. Report data as
 //!    [`Input::Received`], the end of the stream once as [`Input::Eof`], and an error as
 //!    [`Input::Lost`].
 //! 5. Call [`poll`](Machine::poll) and perform each [`Action`], until there is none.
@@ -75,7 +75,12 @@ pub trait Host: Machine<Input = Input<Self::Letter>, Action = Action<Self::Lette
     ///
     /// At 0, stop reading the socket until [`Action::Read`]. Above 0, the host accepts a read of
     /// any size up to the driver's buffer.
-    #[doc(alias = "read_capacity")]
+    fn read_capacity(&self, conn: ConnId) -> usize {
+        self.room(conn)
+    }
+
+    /// Implements [`read_capacity`](Self::read_capacity). A host defines this method, and a driver
+    /// calls `read_capacity`.
     fn room(&self, conn: ConnId) -> usize;
 
     /// Returns the kind of socket to open for `conn`. Call this method for each [`Action::Dial`].
@@ -353,12 +358,12 @@ pub struct Interest {
 
 impl Interest {
     /// Queues [`Action::Write`] if the outbox of `conn` has become non-empty, and [`Action::Read`]
-    /// if its read capacity (`room`) has become nonzero.
+    /// if its read `capacity` has become nonzero.
     pub fn tell<L>(
         &mut self,
         conn: ConnId,
         outbox: Option<&Outbox>,
-        room: usize,
+        capacity: usize,
         actions: &mut VecDeque<Action<L>>,
     ) {
         let writing = outbox.filter(|outbox| !outbox.is_empty()).map(Outbox::emptied);
@@ -366,10 +371,10 @@ impl Interest {
             actions.push_back(Action::Write(conn));
         }
         self.writing = writing;
-        if self.paused && room > 0 {
+        if self.paused && capacity > 0 {
             actions.push_back(Action::Read(conn));
         }
-        self.paused = room == 0;
+        self.paused = capacity == 0;
     }
 }
 

@@ -200,8 +200,8 @@ impl Connection for AdminConnection {
         Some(self.http.outbox())
     }
 
-    fn room(&self) -> usize {
-        self.http.room()
+    fn read_capacity(&self) -> usize {
+        self.http.read_capacity()
     }
 
     fn admission(&mut self) -> Option<&mut Admission> {

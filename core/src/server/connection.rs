@@ -57,7 +57,7 @@ pub(super) trait Connection {
     fn outbox(&self) -> Option<&Outbox>;
 
     /// Returns the read capacity: how many bytes the connection can accept now.
-    fn room(&self) -> usize;
+    fn read_capacity(&self) -> usize;
 
     /// Returns the minimum round-trip time, if the connection is a tunnel that has measured it.
     fn min_rtt(&self) -> Option<Duration> {

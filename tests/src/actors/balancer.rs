@@ -154,6 +154,6 @@ impl Host for Balancer {
     }
 
     fn room(&self, conn: ConnId) -> usize {
-        self.inner.room(conn)
+        self.inner.read_capacity(conn)
     }
 }

@@ -98,8 +98,8 @@ impl Host for Client {
 
     fn room(&self, conn: ConnId) -> usize {
         match self {
-            Self::Http1(client) => client.room(conn),
-            Self::Http2(client) => client.room(conn),
+            Self::Http1(client) => client.read_capacity(conn),
+            Self::Http2(client) => client.read_capacity(conn),
         }
     }
 }

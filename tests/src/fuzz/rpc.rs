@@ -137,7 +137,7 @@ impl Subject for World {
                 Some(event) => Input::Say { stream: *stream, word: event },
                 None => return Vec::new(),
             },
-            Step::Room(room) => Input::Room(*room),
+            Step::Room(capacity) => Input::Room(*capacity),
             Step::Drain => Input::Drain,
             Step::Lost => Input::Lost(Reason::ConnectionLost),
         };

@@ -23,7 +23,7 @@ pub(super) fn request(data: &[u8]) {
     let peer = ([192, 0, 2, 1], 1).into();
     worker.handle(now, Input::Accepted { conn, port: Port::Proxy, peer });
     for piece in [start.as_bytes(), rest].concat().chunks(usize::from(way / 2) + 1) {
-        if worker.room(conn) > 0 {
+        if worker.read_capacity(conn) > 0 {
             worker.handle(now, Input::Received { conn, bytes: piece.into() });
         }
         while worker.poll().is_some() {}
@@ -49,7 +49,7 @@ pub(super) fn stream(data: &[u8]) {
             0..=7 => end.send(now, choices.size(3000), choices.chance(1, 8)),
             8..=13 => end.grant(now, choices.size(5000)),
             14..=25 => end.transfer(now, peer, choices.size(5000)),
-            26..=29 if hostile && end.stream.room() > 0 => {
+            26..=29 if hostile && end.stream.read_capacity() > 0 => {
                 end.stream.event(now, Event::Received(choices.bytes(40).into()));
             }
             30 if choices.chance(1, 4) => {
@@ -145,11 +145,14 @@ impl End {
     fn transfer(&mut self, now: Instant, peer: &mut Self, most: usize) {
         if !self.stream.outbox().is_empty() {
             let bytes: BytesMut = self.stream.outbox().pieces().flatten().take(most).collect();
-            if peer.stream.room() > 0 && !bytes.is_empty() {
+            if peer.stream.read_capacity() > 0 && !bytes.is_empty() {
                 self.stream.event(now, Event::Sent(bytes.len()));
                 peer.stream.event(now, Event::Received(bytes));
             }
-        } else if !self.signaled && peer.stream.room() > 0 && (self.finished || self.closed) {
+        } else if !self.signaled
+            && peer.stream.read_capacity() > 0
+            && (self.finished || self.closed)
+        {
             self.signaled = true;
             let is_fin = self.finished && !self.stream.was_cut();
             peer.stream.event(now, if is_fin { Event::Eof } else { Event::Lost(Fault::Reset) });

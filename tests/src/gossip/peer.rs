@@ -172,7 +172,7 @@ impl Peer {
         self.consulted_bytes += wire_bytes(u64::from(len));
         sync.outbox.put(&len.to_be_bytes());
         sync.outbox.put(bytes);
-        sync.interest.tell(conn, Some(&sync.outbox), ROOM, &mut self.actions);
+        sync.interest.tell(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
     }
 
     fn received(&mut self, now: Instant, conn: ConnId, bytes: &BytesMut) {
@@ -242,14 +242,14 @@ impl Machine for Peer {
             host::Input::Connected { conn, .. } => {
                 if let Some(sync) = self.conns.get_mut(conn) {
                     sync.interest = host::Interest::default();
-                    sync.interest.tell(conn, Some(&sync.outbox), ROOM, &mut self.actions);
+                    sync.interest.tell(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
                 }
             }
             host::Input::Received { conn, bytes } => self.received(now, conn, &bytes),
             host::Input::Sent { conn, count } => {
                 if let Some(sync) = self.conns.get_mut(conn) {
                     sync.outbox.advance(count);
-                    sync.interest.tell(conn, Some(&sync.outbox), ROOM, &mut self.actions);
+                    sync.interest.tell(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
                 }
             }
             host::Input::Unreachable { conn, .. } | host::Input::Lost { conn, .. } => {
@@ -306,7 +306,7 @@ impl Host for Peer {
     }
 
     fn room(&self, _: ConnId) -> usize {
-        ROOM
+        CAPACITY
     }
 }
 
@@ -326,6 +326,6 @@ const TCP: u64 = 52;
 /// Half the number of packets needed to open and close a TCP connection.
 const HANDSHAKE_PACKETS: u64 = 4;
 /// Maximum number of bytes that a peer reads at once.
-const ROOM: usize = 64 * 1024;
+const CAPACITY: usize = 64 * 1024;
 /// Size of the IP and UDP headers of a datagram.
 pub(super) const HEADERS: u64 = 28;

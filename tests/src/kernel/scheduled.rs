@@ -56,7 +56,7 @@ where
         if mem::take(&mut stream.readiness.connected) {
             return Ok(channel.connected());
         }
-        let found = channel.read(&mut slot.usage.meter(turn, stream), host.room(conn));
+        let found = channel.read(&mut slot.usage.meter(turn, stream), host.read_capacity(conn));
         if let Some(held) = self.sockets.conns.get_mut(conn) {
             held.readiness.unread = found.is_ok();
         }

@@ -231,7 +231,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     fn read(&mut self, host: &impl Host<Letter = L>, conn: ConnId) -> Option<(Input<L>, u64)> {
         let (channel, _, mut stream) = self.stream(conn)?;
         let open = channel.is_open();
-        let found = channel.read(&mut stream, host.room(conn));
+        let found = channel.read(&mut stream, host.read_capacity(conn));
         let (cause, opened) = (*stream.cause, channel.is_open() != open);
         match found {
             Ok(event) => {

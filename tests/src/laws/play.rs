@@ -160,7 +160,7 @@ impl<S: Subject> Run<S> {
     fn read(&mut self) -> RunResult<bool> {
         let wires: Vec<S::Wire> = self.inbound.keys().copied().collect();
         for wire in wires {
-            let room = S::room(&self.machine, wire);
+            let capacity = S::room(&self.machine, wire);
             let Some(inbound) = self.inbound.get_mut(&wire) else { continue };
             if inbound.bytes.is_empty() {
                 if inbound.fin == Fin::Sent {
@@ -170,7 +170,7 @@ impl<S: Subject> Run<S> {
                 }
                 continue;
             }
-            if room == 0 && !self.closed {
+            if capacity == 0 && !self.closed {
                 continue;
             }
             self.could_split |= inbound.bytes.len() > 1;

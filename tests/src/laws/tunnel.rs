@@ -358,7 +358,7 @@ impl Subject for Tunnel {
     }
 
     fn room(machine: &Self::Machine, _wire: ()) -> usize {
-        machine.room()
+        machine.read_capacity()
     }
 
     #[expect(clippy::wildcard_enum_match_arm, reason = "all other variants are hashed via Debug")]

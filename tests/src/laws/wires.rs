@@ -23,7 +23,7 @@ macro_rules! wires_of_host {
         }
 
         fn room(machine: &Machine, conn: ConnId) -> usize {
-            machine.room(conn)
+            machine.read_capacity(conn)
         }
 
         fn sum_input(input: &<Machine as pico_core::Machine>::Input, sum: &mut $crate::hash::Hash) {

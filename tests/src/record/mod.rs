@@ -95,7 +95,7 @@ where
     }
 
     fn room(&self, conn: ConnId) -> usize {
-        self.machine.room(conn)
+        self.machine.read_capacity(conn)
     }
 
     fn poll_event(&mut self) -> Option<pico_core::event::Event> {

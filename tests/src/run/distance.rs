@@ -166,7 +166,7 @@ impl End {
         while self.sends && outbox.len() < AHEAD {
             outbox.push(BytesMut::zeroed(PIECE));
         }
-        interest.tell(conn, Some(outbox), ROOM, &mut self.actions);
+        interest.tell(conn, Some(outbox), CAPACITY, &mut self.actions);
     }
 }
 
@@ -230,7 +230,7 @@ impl Host for End {
     }
 
     fn room(&self, _: ConnId) -> usize {
-        ROOM
+        CAPACITY
     }
 }
 
@@ -249,4 +249,4 @@ const SETTLE_ALONE: Duration = Duration::from_secs(1);
 /// Number of bytes that the sender keeps queued in its send buffer.
 const AHEAD: usize = 1024 * 1024;
 const PIECE: usize = 64 * 1024;
-const ROOM: usize = 64 * 1024;
+const CAPACITY: usize = 64 * 1024;

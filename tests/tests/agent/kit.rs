@@ -146,7 +146,7 @@ impl Rig {
     }
 
     pub fn receive(&mut self, conn: ConnId, bytes: &[u8]) {
-        assert!(self.agent.room(conn) > 0, "no read capacity on {conn:?}");
+        assert!(self.agent.read_capacity(conn) > 0, "no read capacity on {conn:?}");
         self.input(Input::Received { conn, bytes: BytesMut::from(bytes) });
     }
 
@@ -355,7 +355,7 @@ impl Node {
             return self.finish(rig);
         }
         self.tunnel.handle(rig.now, tunnel::Input::Sent(bytes.len()));
-        if rig.agent.room(self.conn) > 0 {
+        if rig.agent.read_capacity(self.conn) > 0 {
             rig.receive(self.conn, &bytes);
         }
         true

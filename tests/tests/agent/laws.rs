@@ -156,7 +156,7 @@ impl World {
     }
 
     fn hear(&mut self, conn: ConnId, bytes: &[u8]) {
-        if self.rig.agent.room(conn) > 0 {
+        if self.rig.agent.read_capacity(conn) > 0 {
             self.rig.receive(conn, bytes);
         }
     }

@@ -93,7 +93,7 @@ fn connection_is_reused_for_consecutive_requests() {
     );
     let actions = rig.actions();
     assert!(matches!(actions[..], [Action::Response { end: false, .. }]));
-    assert_eq!(rig.machine.room(), 0);
+    assert_eq!(rig.machine.read_capacity(), 0);
     rig.input(Input::Credit(100));
     let expected = [
         Action::Data { bytes: data("hello"), end: false },
@@ -414,7 +414,7 @@ fn abort_closes_the_connection_immediately() {
     rig.input(Input::Abort);
     assert_eq!(rig.actions(), [Action::Closed(Reason::Canceled)]);
     rig.feed(EMPTY);
-    assert!(rig.actions().is_empty() && rig.machine.room() == 0);
+    assert!(rig.actions().is_empty() && rig.machine.read_capacity() == 0);
 }
 
 #[test]

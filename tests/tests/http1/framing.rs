@@ -11,7 +11,7 @@ fn refusal(text: &[u8]) -> Option<Reason> {
         let mut rig = Rig::server();
         let mut actions = Vec::new();
         for piece in pieces {
-            if rig.machine.room() > 0 {
+            if rig.machine.read_capacity() > 0 {
                 rig.feed(piece);
             }
             actions.extend(rig.actions());

@@ -71,7 +71,7 @@ fn pipelined_requests_are_answered_in_order() {
 #[test]
 fn pipelined_input_is_bounded() {
     let mut rig = after(GET);
-    while rig.machine.room() > 0 {
+    while rig.machine.read_capacity() > 0 {
         rig.feed(GET.repeat(100));
     }
     assert!(rig.actions().is_empty());
@@ -80,12 +80,12 @@ fn pipelined_input_is_bounded() {
 #[test]
 fn request_body_is_delivered_only_with_flow_control_credit() {
     let mut rig = after(&format!("{POST}hello"));
-    assert_eq!(rig.machine.room(), 0);
+    assert_eq!(rig.machine.read_capacity(), 0);
     rig.input(Input::Credit(2));
     assert_eq!(rig.actions(), [Action::Data { bytes: data("he"), end: false }]);
     rig.input(Input::Credit(3));
     assert_eq!(rig.actions(), [Action::Data { bytes: data("llo"), end: true }]);
-    assert!(rig.machine.room() > 0, "the server must keep reading to detect a FIN");
+    assert!(rig.machine.read_capacity() > 0, "the server must keep reading to detect a FIN");
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn early_response_ends_with_a_lingering_close() {
     for _ in 0..3 {
         rig.wait(Limits::default().discard_timeout / 4);
         rig.feed("hel");
-        assert!(rig.machine.room() > 1000 && rig.actions().is_empty());
+        assert!(rig.machine.read_capacity() > 1000 && rig.actions().is_empty());
     }
     rig.wait(Limits::default().discard_timeout / 4);
     assert_eq!(rig.actions(), [Action::Closed(Reason::Closed)]);

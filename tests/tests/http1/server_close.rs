@@ -43,7 +43,7 @@ fn abort_of_a_close_delimited_response_closes_without_fin() {
     rig.feed(GET);
     rig.input(Input::Eof);
     assert!(rig.actions().is_empty());
-    assert_eq!(rig.machine.room(), 0);
+    assert_eq!(rig.machine.read_capacity(), 0);
 }
 
 #[test]

@@ -66,9 +66,9 @@ pub(crate) async fn send(
 ) -> Result<(), h2::Error> {
     while !body.is_empty() {
         stream.reserve_capacity(body.len());
-        let room = poll_fn(|cx| stream.poll_capacity(cx)).await;
-        let Some(room) = room.transpose()? else { return Ok(()) };
-        stream.send_data(body.split_to(room.min(body.len())), false)?;
+        let capacity = poll_fn(|cx| stream.poll_capacity(cx)).await;
+        let Some(capacity) = capacity.transpose()? else { return Ok(()) };
+        stream.send_data(body.split_to(capacity.min(body.len())), false)?;
     }
     match trailers {
         Some(trailers) => stream.send_trailers(trailers),

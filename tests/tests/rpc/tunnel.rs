@@ -112,8 +112,8 @@ fn large_header_backlogs_on_both_sides_do_not_deadlock() {
         assert!(side.outbox().len() > 1 << 20, "{}", side.outbox().len());
     }
     // The agent stops reading requests while its peer does not read the responses.
-    assert_eq!(agent.room(), 0);
-    assert!(node.room() > 0, "the node must keep reading to avoid a deadlock");
+    assert_eq!(agent.read_capacity(), 0);
+    assert!(node.read_capacity() > 0, "the node must keep reading to avoid a deadlock");
 }
 
 #[test]

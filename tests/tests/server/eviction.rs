@@ -91,7 +91,7 @@ fn client_flood_leaves_connection_slots_for_agents() {
     let (mut rig, _agent) = node(64);
     for _ in 0..200 {
         let client = rig.accept(0, Port::Proxy);
-        if rig.has_room(client) {
+        if rig.has_capacity(client) {
             rig.receive(client, GET.as_bytes());
         }
     }

@@ -181,7 +181,7 @@ fn stalled_upload(c: &mut Cluster, agent: usize, endpoint: &str) -> usize {
         let count = body(&c.heard(agent, stream)).len();
         c.say(agent, stream, StreamEvent::Credit(count));
     }
-    while c.nodes[0].has_room(client.1) {
+    while c.nodes[0].has_capacity(client.1) {
         c.receive(client, &[b'x'; 16 * 1024]);
         buffered += 16 * 1024;
     }

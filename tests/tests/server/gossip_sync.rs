@@ -48,7 +48,7 @@ fn question() -> (String, Vec<u8>) {
 fn consult(rig: &mut Rig) -> (At, String) {
     let (at, (head, body)) = (rig.accept(0, Port::Gossip), question());
     rig.receive(at, head.as_bytes());
-    if rig.has_room(at) {
+    if rig.has_capacity(at) {
         rig.receive(at, &body);
     }
     let text = rig.text(at);

@@ -175,7 +175,7 @@ fn flood_of_clients_and_links_leaves_connection_slots_for_links_and_agents() {
     let _agent = Agent::online(&mut rig, 0, "a");
     let mut come = |port, request: &str| {
         let at = rig.accept(0, port);
-        if rig.has_room(at) {
+        if rig.has_capacity(at) {
             rig.receive(at, request.as_bytes());
         }
         rig.text(at).get(9..12).map(str::to_owned)

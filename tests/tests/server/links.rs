@@ -277,7 +277,7 @@ fn slow_service_applies_backpressure_across_a_link() {
     let client = c.ask(0, 0, &format!("{head}Content-Length: {length}\r\n\r\n"));
     let (stream, _) = c.called(agent);
     let mut sent = 0;
-    while sent < length && c.nodes[0].has_room(client.1) {
+    while sent < length && c.nodes[0].has_capacity(client.1) {
         c.receive(client, &vec![b'x'; 16 * 1024]);
         sent += 16 * 1024;
     }
@@ -288,7 +288,7 @@ fn slow_service_applies_backpressure_across_a_link() {
         let more = body(&events).len();
         got += more;
         c.say(agent, stream, StreamEvent::Credit(more));
-        while sent < length && c.nodes[0].has_room(client.1) {
+        while sent < length && c.nodes[0].has_capacity(client.1) {
             c.receive(client, &vec![b'x'; 16 * 1024]);
             sent += 16 * 1024;
         }

@@ -122,9 +122,9 @@ fn connection_is_not_read_until_its_quota_is_granted() {
     let mut rig = Rig::with(1, bounded(&[(Quota::ClientConnections, 1)]));
     rig.deaf.insert(1);
     let client = rig.accept(0, Port::Proxy);
-    assert!(!rig.has_room(client));
+    assert!(!rig.has_capacity(client));
     let operator = rig.accept(0, Port::Admin);
-    assert!(rig.has_room(operator));
+    assert!(rig.has_capacity(operator));
     rig.lose(client);
 }
 

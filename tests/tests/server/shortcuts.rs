@@ -484,14 +484,14 @@ fn splice_applies_backpressure_and_closes_when_idle() {
         holder.bytes(to);
         holder.stall(to);
         let mut sent = Vec::new();
-        while holder.has_room(from) {
+        while holder.has_capacity(from) {
             assert!(sent.len() < Limits::default().outbox_bytes);
             let piece = pico_sim::choices::keyed(1, sent.len() as u64, 5_000);
             holder.receive(from, &piece);
             sent.extend(piece);
         }
         holder.take(to, usize::MAX);
-        assert!(holder.has_room(from) && holder.bytes(to) == sent);
+        assert!(holder.has_capacity(from) && holder.bytes(to) == sent);
     }
     c.pass(Duration::from_secs(239));
     assert_eq!(splices(&c), 1);

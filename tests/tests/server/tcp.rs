@@ -340,7 +340,7 @@ fn backpressure_reaches_both_ends_and_only_a_configured_timeout_ends_a_connectio
         rig.stall(client);
         agent.heard(&mut rig, stream);
         agent.say(&mut rig, stream, data(&vec![0; 65_536], false));
-        assert!(!rig.has_room(client) && credit(&agent.heard(&mut rig, stream)) == 0);
+        assert!(!rig.has_capacity(client) && credit(&agent.heard(&mut rig, stream)) == 0);
         for step in 1..=720 {
             rig.pass(Duration::from_secs(5));
             agent.pump(&mut rig);
@@ -351,7 +351,7 @@ fn backpressure_reaches_both_ends_and_only_a_configured_timeout_ends_a_connectio
             rig.take(client, 65_536);
             assert!(credit(&agent.heard(&mut rig, stream)) > 0);
             agent.say(&mut rig, stream, StreamEvent::Credit(65_536));
-            assert!(rig.has_room(client));
+            assert!(rig.has_capacity(client));
         }
     }
 }

@@ -187,7 +187,7 @@ fn the_rest_of_a_body_is_discarded_when_the_agent_declines_it() {
         up.c.rest();
         up.client.send(&mut up.c, &pattern(100_000), false);
         assert_eq!(body(&up.c.heard(up.agent, up.stream)), b"");
-        assert!(up.c.nodes[0].has_room(up.client.at), "the client is not blocked");
+        assert!(up.c.nodes[0].has_capacity(up.client.at), "the client is not blocked");
     });
 }
 

@@ -177,7 +177,7 @@ fn stalled_peer_causes_backpressure_without_a_timeout() {
     let (client, node) = rig.open();
     for (from, to) in [(client, node), (node, client)] {
         let mut total = 0;
-        while rig.machine.room(from) > 0 {
+        while rig.machine.read_capacity(from) > 0 {
             rig.receive(from, &message);
             total += 4096;
             assert!(total <= window + 4096);

@@ -93,12 +93,11 @@ impl<P: Platform> Connection<P> {
         }
     }
 
-    /// Polls a pending connect, or reads into `buffer` if the state machine has read capacity
-    /// (`room`).
+    /// Polls a pending connect, or reads into `buffer` if the state machine has read capacity.
     pub(crate) fn read(
         &mut self,
         turn: u64,
-        room: usize,
+        capacity: usize,
         buffer: &mut ReadBuffer,
         udp: &mut Udp<P>,
     ) -> Result<Event, Stop> {
@@ -120,10 +119,10 @@ impl<P: Platform> Connection<P> {
                 return Ok(self.channel.connected());
             }
             let io = PipeIo { end, waker: &self.reader, begins_request: false };
-            return self.channel.read(&mut self.slot.usage.meter(turn, io), room);
+            return self.channel.read(&mut self.slot.usage.meter(turn, io), capacity);
         }
         if let Socket::Flow(conn) = self.socket {
-            return self.channel.read(&mut self.slot.usage.meter(turn, udp.flow(conn)), room);
+            return self.channel.read(&mut self.slot.usage.meter(turn, udp.flow(conn)), capacity);
         }
         if let Socket::Udp(service) = &mut self.socket {
             if !self.channel.is_known() {
@@ -133,10 +132,10 @@ impl<P: Platform> Connection<P> {
                 service.receive(udp, &self.reader);
             }
             let io = service.io(udp, &self.reader);
-            return self.channel.read(&mut self.slot.usage.meter(turn, io), room);
+            return self.channel.read(&mut self.slot.usage.meter(turn, io), capacity);
         }
         let (channel, mut io) = self.io(turn, buffer).ok_or(Stop::Pending)?;
-        let found = channel.read(&mut io, room);
+        let found = channel.read(&mut io, capacity);
         drop(io);
         if let (Ok(Event::Open), Socket::Open(stream)) = (&found, &self.socket) {
             self.channel.fill_local(|| {

@@ -82,9 +82,9 @@ impl ConnectionBalancer {
         for one in &mut self.workers {
             one.ahead = one.connections > fewest + if one.ahead { slack / 2 } else { slack };
         }
-        let has_room = |one: &WorkerLoad| one.connections < self.limit && !one.full;
+        let has_capacity = |one: &WorkerLoad| one.connections < self.limit && !one.full;
         let is_eligible =
-            |one: &WorkerLoad| has_room(one) && !one.ahead && one.load(now) < SATURATED;
+            |one: &WorkerLoad| has_capacity(one) && !one.ahead && one.load(now) < SATURATED;
         let all = self.draining || !self.workers.iter().any(is_eligible);
         let mut needed = if load < BUSY { 1 } else { load.div_ceil(TARGET_LOAD) };
         let mut accepts = false;

@@ -374,7 +374,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         let connection = self.connections.get_mut(conn).ok_or(Stop::Pending)?;
         let found = connection.read(
             self.scheduler.turn(),
-            host.room(conn),
+            host.read_capacity(conn),
             &mut self.buffer,
             &mut self.udp,
         );
@@ -384,7 +384,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
         if !connection.channel.is_reading() && host.is_forwarded(conn) {
             self.departures.watch(self.now, conn);
             // Report an error only after the data that precedes it has been read.
-            if found.is_err() && connection.channel.is_paused() && host.room(conn) == 0 {
+            if found.is_err() && connection.channel.is_paused() && host.read_capacity(conn) == 0 {
                 return Err(Stop::Pending);
             }
         }

@@ -133,8 +133,8 @@ impl Protocol for Client {
 
     fn room(&self) -> usize {
         match self {
-            Self::Http1(http) => http.room(),
-            Self::Http2(http) => http.room(),
+            Self::Http1(http) => http.read_capacity(),
+            Self::Http2(http) => http.read_capacity(),
         }
     }
 

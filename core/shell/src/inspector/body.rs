@@ -69,25 +69,26 @@ impl<'a> Content<'a> {
             "format": self.format.name(),
             "editable": is_text && is_exact,
         });
-        let mut room = SHOWN_MAX.max(self.body.bytes.len().saturating_mul(6));
+        let mut capacity = SHOWN_MAX.max(self.body.bytes.len().saturating_mul(6));
         if is_text {
             let (mut shown, is_exhausted) = mask.limited(|mask| text(&self.masked(mask)));
             if is_exhausted {
                 value["warning"] = too_many_credentials();
             }
             let mut len = serialized_len(&shown);
-            while len > room {
+            while len > capacity {
                 shown.truncate(shown.floor_char_boundary(shown.len() / 2));
                 len = serialized_len(&shown);
                 value["warning"] = "only the beginning of the text is shown".into();
                 value["editable"] = false.into();
             }
-            room -= len;
+            capacity -= len;
             value["text"] = shown.into();
         } else if matches!(self.format, Format::Binary) {
             value["base64"] = BASE64.encode(&self.bytes).into();
         }
-        if let (Some((parts, has_more)), is_exhausted) = mask.limited(|mask| self.parts(mask, room))
+        if let (Some((parts, has_more)), is_exhausted) =
+            mask.limited(|mask| self.parts(mask, capacity))
         {
             if has_more {
                 value["warning"] = format!("only the first {} parts are shown", parts.len()).into();
@@ -131,9 +132,9 @@ impl<'a> Content<'a> {
         if is_text(content) { mask.field(name, content) } else { content.to_vec() }
     }
 
-    /// Describes up to [`PARTS_MAX`] parts in `room` bytes of JSON, if the format has parts. The
-    /// flag is true if the body has more parts.
-    fn parts(&self, mask: &mut Mask, mut room: usize) -> Option<(Vec<Value>, bool)> {
+    /// Describes up to [`PARTS_MAX`] parts in `capacity` bytes of JSON, if the format has parts.
+    /// The flag is true if the body has more parts.
+    fn parts(&self, mask: &mut Mask, mut capacity: usize) -> Option<(Vec<Value>, bool)> {
         let bytes = &*self.bytes;
         let parts: Box<dyn Iterator<Item = Value>> = match self.format {
             Format::Json | Format::Text | Format::Binary => return None,
@@ -160,10 +161,10 @@ impl<'a> Content<'a> {
         let mut shown = Vec::new();
         for part in parts {
             let len = serialized_len(&part);
-            if len > room || shown.len() == PARTS_MAX {
+            if len > capacity || shown.len() == PARTS_MAX {
                 return Some((shown, true));
             }
-            room -= len;
+            capacity -= len;
             shown.push(part);
         }
         Some((shown, false))

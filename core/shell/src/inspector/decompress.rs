@@ -50,11 +50,11 @@ fn read(mut decoder: impl Read, output: &mut Vec<u8>, limit: usize) -> Result<()
     let mut piece = [0; 4096];
     loop {
         let count = decoder.read(&mut piece).map_err(|_: io::Error| Error::Invalid)?;
-        let room = limit - output.len();
-        output.extend_from_slice(&piece[..count.min(room)]);
+        let capacity = limit - output.len();
+        output.extend_from_slice(&piece[..count.min(capacity)]);
         match count {
             0 => return Ok(()),
-            count if count > room => return Err(Error::TooLarge),
+            count if count > capacity => return Err(Error::TooLarge),
             _ => {}
         }
     }

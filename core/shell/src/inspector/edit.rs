@@ -81,19 +81,19 @@ fn target(text: &str, mask: &Mask) -> Result<Vec<u8>, Error> {
 }
 
 fn headers(list: &[(String, String)], mask: &Mask) -> Result<Fields, Error> {
-    let (mut fields, mut room) = (Fields::new(), HEAD_MAX);
+    let (mut fields, mut capacity) = (Fields::new(), HEAD_MAX);
     for (name, value) in list {
         let wrong = |why| Error::bad_request(format!("headers: {name:?} {why}"));
         if !valid_name(name.as_bytes()) {
             return Err(wrong("is not a valid header name"));
         }
-        let value = mask.restore(value.as_bytes().trim_ascii(), room);
-        let value = value.filter(|value| name.len() + value.len() < room);
+        let value = mask.restore(value.as_bytes().trim_ascii(), capacity);
+        let value = value.filter(|value| name.len() + value.len() < capacity);
         let value = value.ok_or_else(|| wrong("makes the headers too large"))?;
         if !valid_value(&value) {
             return Err(wrong("has a control character in its value"));
         }
-        room -= name.len() + value.len();
+        capacity -= name.len() + value.len();
         fields.push(name.as_bytes(), &value);
     }
     Ok(fields)

@@ -194,9 +194,9 @@ impl<W> Passwords<W> {
         let is_new = !self.pending.contains_key(&check.key);
         let used = self.usage.get(&check.rule).copied().unwrap_or_default();
         let tenant = check.tenant.clone();
-        let has_room = self.pending.len() < CHECKS_MAX
+        let has_capacity = self.pending.len() < CHECKS_MAX
             && tenant.as_ref().is_none_or(|name| self.tenants.of(name) < TENANT_CHECKS_MAX);
-        let checks_max = if has_room { RULE_CHECKS_MAX } else { 1 };
+        let checks_max = if has_capacity { RULE_CHECKS_MAX } else { 1 };
         if used.requests >= RULE_REQUESTS_MAX || is_new && used.checks >= checks_max {
             return Progress::Decided(Err(Reason::Overloaded));
         }

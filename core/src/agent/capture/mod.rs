@@ -77,7 +77,7 @@ pub(super) struct Recorder {
     options: CaptureOptions,
     batch: Batch,
     /// How many more bytes the batch can take.
-    room: usize,
+    capacity: usize,
     /// Whether the batch has more news than the sizes of truncated bodies.
     has_news: bool,
     /// When the previous batch was sent.
@@ -91,7 +91,7 @@ impl Recorder {
         Self {
             options,
             batch: Batch::default(),
-            room: options.batch_bytes,
+            capacity: options.batch_bytes,
             has_news: false,
             sent: Instant::ZERO,
             awaits_ack: false,
@@ -153,13 +153,13 @@ impl Recorder {
         };
         // Leave room for the heads of other calls. A growing vector can have twice the capacity
         // that it needs.
-        let room = self.room.saturating_sub(self.options.batch_bytes / 8) / 2;
-        let most = if is_exempt { *left } else { room.min(*left) };
+        let capacity = self.capacity.saturating_sub(self.options.batch_bytes / 8) / 2;
+        let most = if is_exempt { *left } else { capacity.min(*left) };
         let kept = bytes.get(..most).unwrap_or(bytes);
         let truncated = kept.len() < bytes.len();
         self.has_news |= end || *left > 0;
         *left = if truncated { 0 } else { *left - kept.len() };
-        self.room -= if is_exempt { 0 } else { 2 * kept.len() };
+        self.capacity -= if is_exempt { 0 } else { 2 * kept.len() };
         let body = self.body(tap, direction);
         body.bytes.extend_from_slice(kept);
         body.size = body.size.saturating_add(wide(bytes.len()));
@@ -202,13 +202,13 @@ impl Recorder {
             return;
         }
         (self.awaits_ack, self.has_news) = (true, false);
-        (self.sent, self.room) = (io.now(), self.options.batch_bytes);
+        (self.sent, self.capacity) = (io.now(), self.options.batch_bytes);
         let letter = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
         io.push(Action::Letter { to: Recipient::Inspector.address(), letter });
     }
 
     fn reserve(&mut self, bytes: usize) -> bool {
-        self.room.checked_sub(bytes).map(|room| self.room = room).is_some()
+        self.capacity.checked_sub(bytes).map(|capacity| self.capacity = capacity).is_some()
     }
 
     fn progress(&mut self, tap: &Tap) -> &mut Progress {

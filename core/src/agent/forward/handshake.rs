@@ -105,7 +105,7 @@ impl Handshake {
                 HandshakeEvent::Finish => io.finish(self.conn),
             }
         }
-        io.update(self.conn, self.machine.outbox(), self.machine.room());
+        io.update(self.conn, self.machine.outbox(), self.machine.read_capacity());
         None
     }
 
@@ -119,7 +119,7 @@ impl Handshake {
 
     /// Returns the outbox and the read capacity of the socket.
     pub(super) fn socket(&self) -> (&Outbox, usize) {
-        (self.machine.outbox(), self.machine.room())
+        (self.machine.outbox(), self.machine.read_capacity())
     }
 
     fn refused(&self, refusal: &Refusal) -> Failure {

@@ -234,7 +234,9 @@ impl Host for Forwarder {
     }
 
     fn room(&self, conn: ConnId) -> usize {
-        self.session(conn).and_then(|session| session.socket(conn)).map_or(0, |(_, room)| room)
+        self.session(conn)
+            .and_then(|session| session.socket(conn))
+            .map_or(0, |(_, capacity)| capacity)
     }
 
     fn socket_options(&self, conn: ConnId) -> SocketOptions<'_> {

@@ -181,7 +181,7 @@ impl Resumable {
         }
         while self.poll_socket(io) {}
         if let Some((conn, stream)) = &self.socket {
-            io.update(*conn, stream.outbox(), stream.room());
+            io.update(*conn, stream.outbox(), stream.read_capacity());
         }
         None
     }
@@ -203,7 +203,7 @@ impl Resumable {
     /// Returns the outbox and the read capacity of a socket.
     pub(super) fn socket(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
         match &self.socket {
-            Some((own, stream)) if *own == conn => Some((stream.outbox(), stream.room())),
+            Some((own, stream)) if *own == conn => Some((stream.outbox(), stream.read_capacity())),
             _ => self.dialer.socket(conn),
         }
     }

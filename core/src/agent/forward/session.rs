@@ -96,10 +96,10 @@ impl Session {
     pub(super) fn run(&mut self, io: &mut Io) -> Option<Outcome> {
         while self.poll_server(io) || self.poll_client(io) {}
         if let Server::Open(conn, stream) = &self.server {
-            io.update(*conn, stream.outbox(), stream.room());
+            io.update(*conn, stream.outbox(), stream.read_capacity());
         }
         if let Some((conn, stream)) = &self.client {
-            io.update(*conn, stream.outbox(), stream.room());
+            io.update(*conn, stream.outbox(), stream.read_capacity());
         }
         let is_closed = self.client.is_none() && matches!(self.server, Server::Closed);
         is_closed.then(|| self.outcome.clone())
@@ -134,8 +134,10 @@ impl Session {
     /// Returns the outbox and the read capacity of one of the two sockets.
     pub(super) fn socket(&self, conn: ConnId) -> Option<(&Outbox, usize)> {
         match (&self.client, &self.server) {
-            (Some((own, stream)), _) if *own == conn => Some((stream.outbox(), stream.room())),
-            (_, Server::Open(_, stream)) => Some((stream.outbox(), stream.room())),
+            (Some((own, stream)), _) if *own == conn => {
+                Some((stream.outbox(), stream.read_capacity()))
+            }
+            (_, Server::Open(_, stream)) => Some((stream.outbox(), stream.read_capacity())),
             (_, Server::Dialing(dialer)) => dialer.socket(conn),
             (_, Server::Resumable(server)) => server.socket(conn),
             (_, Server::Closed) => None,

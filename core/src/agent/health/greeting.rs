@@ -13,7 +13,7 @@ use bytes::Buf as _;
 pub(super) struct Greeting {
     pub(super) outbox: Outbox,
     /// The number of bytes that may still be read.
-    pub(super) room: usize,
+    pub(super) capacity: usize,
 }
 
 impl Greeting {
@@ -25,19 +25,19 @@ impl Greeting {
             Some(ProxyProtocol::V2) => outbox.put(&encode_local()),
             None => {}
         }
-        Self { outbox, room: GREETING_MAX_BYTES }
+        Self { outbox, capacity: GREETING_MAX_BYTES }
     }
 
     pub(super) fn feed(&mut self, event: Event) {
         match event {
             Event::Sent(count) => self.outbox.advance(count.min(self.outbox.len())),
-            Event::Received(bytes) => self.room = self.room.saturating_sub(bytes.len()),
-            Event::Eof | Event::Truncated | Event::Lost(_) => self.room = 0,
+            Event::Received(bytes) => self.capacity = self.capacity.saturating_sub(bytes.len()),
+            Event::Eof | Event::Truncated | Event::Lost(_) => self.capacity = 0,
         }
     }
 
     pub(super) fn is_done(&self) -> bool {
-        self.room == 0 && self.outbox.is_empty()
+        self.capacity == 0 && self.outbox.is_empty()
     }
 }
 

@@ -173,12 +173,12 @@ impl Connection for Probe {
         }
     }
 
-    fn room(&self) -> usize {
+    fn read_capacity(&self) -> usize {
         match &self.stage {
             Stage::Dialing | Stage::Connected => 0,
-            Stage::Greeting(greeting) => greeting.room,
-            Stage::Http1(http) => http.room(),
-            Stage::Http2(http) => http.room(),
+            Stage::Greeting(greeting) => greeting.capacity,
+            Stage::Http1(http) => http.read_capacity(),
+            Stage::Http2(http) => http.read_capacity(),
         }
     }
 

@@ -123,7 +123,10 @@ impl Http2 {
     pub(super) fn connect(&mut self, cx: &mut Callers<'_>, backend: BackendKey, id: CallId) {
         // Do not queue a call behind uploads that are waiting for connections of their own.
         let overtakes = !self.sharing.at(backend).waiting.is_empty()
-            && cx.calls.get_mut(id).is_some_and(|call| self.room(backend, &call.request).is_some());
+            && cx
+                .calls
+                .get_mut(id)
+                .is_some_and(|call| self.free_stream(backend, &call.request).is_some());
         let waiting = &mut self.sharing.at_mut(backend).waiting;
         if overtakes {
             waiting.push_front(id);
@@ -160,7 +163,7 @@ impl Http2 {
     }
 
     /// Returns the first connection that can take a request, and the stream for it.
-    fn room(&self, backend: BackendKey, request: &Request) -> Option<(ConnId, StreamId)> {
+    fn free_stream(&self, backend: BackendKey, request: &Request) -> Option<(ConnId, StreamId)> {
         let needs_preface = self.needs_preface(backend, request.peer());
         let upload = request.head().filter(|_| request.has_body());
         let upload = upload.filter(|_| !self.sharing.at(backend).dial_failed);
@@ -182,10 +185,10 @@ impl Http2 {
                 self.sharing.at_mut(backend).waiting.pop_front();
                 continue;
             };
-            let room = self.room(backend, &call.request);
-            let greeting = room.is_none() && self.awaits_preface(backend, call.request.peer());
+            let capacity = self.free_stream(backend, &call.request);
+            let greeting = capacity.is_none() && self.awaits_preface(backend, call.request.peer());
             let sharing = self.sharing.at_mut(backend);
-            if let Some((conn, stream)) = room
+            if let Some((conn, stream)) = capacity
                 && let Some(shared) = self.conns.get_mut(conn)
             {
                 sharing.waiting.pop_front();

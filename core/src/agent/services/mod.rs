@@ -24,8 +24,8 @@ macro_rules! impl_connection {
                 self.$field.as_ref().map(<$machine>::outbox)
             }
 
-            fn room(&self) -> usize {
-                self.$field.as_ref().map_or(0, <$machine>::room)
+            fn read_capacity(&self) -> usize {
+                self.$field.as_ref().map_or(0, <$machine>::read_capacity)
             }
 
             fn is_dialing(&self) -> bool {

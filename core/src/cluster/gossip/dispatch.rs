@@ -43,7 +43,7 @@ pub(super) struct PacketBuilder {
 
 impl PacketBuilder {
     /// Returns the number of free bytes in the current packet.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn capacity(&self) -> usize {
         self.max.saturating_sub(self.bytes.len())
     }
 
@@ -58,7 +58,7 @@ impl PacketBuilder {
     /// Returns the number of free bytes in the current packet and all additional datagrams.
     pub(super) fn budget(&self) -> usize {
         let more = if self.is_datagram() { self.left.saturating_mul(self.max) } else { 0 };
-        self.room().saturating_add(more)
+        self.capacity().saturating_add(more)
     }
 
     pub(super) fn into_bytes(self) -> Bytes {
@@ -345,8 +345,8 @@ impl Machine {
             }
         }
         if self.members.is_live(packet.to) && !self.rumours.is_empty() {
-            let (times, room) = (self.retransmit_limit(), packet.room().min(RUMOURS_BYTES));
-            self.rumours.piggyback(self.clock.now(), &mut packet.bytes, room, times);
+            let (times, capacity) = (self.retransmit_limit(), packet.capacity().min(RUMOURS_BYTES));
+            self.rumours.piggyback(self.clock.now(), &mut packet.bytes, capacity, times);
         }
     }
 

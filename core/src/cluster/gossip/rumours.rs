@@ -78,10 +78,16 @@ impl Rumours {
         }
     }
 
-    /// Appends queued membership updates to `out`, up to a total size of `room` bytes. Removes
+    /// Appends queued membership updates to `out`, up to a total size of `capacity` bytes. Removes
     /// updates that have expired or have reached the transmission limit `times`.
-    pub(super) fn piggyback(&mut self, now: Instant, out: &mut BytesMut, room: usize, times: u64) {
-        let end = out.len().saturating_add(room);
+    pub(super) fn piggyback(
+        &mut self,
+        now: Instant,
+        out: &mut BytesMut,
+        capacity: usize,
+        times: u64,
+    ) {
+        let end = out.len().saturating_add(capacity);
         let mut sent_keys = Vec::new();
         let mut stale = Vec::new();
         let mut misses = 0;

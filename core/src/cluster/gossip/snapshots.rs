@@ -31,7 +31,7 @@ impl Machine {
             return;
         }
         let Some(replica) = self.directory(instance) else { return };
-        let page = replica.page(after, PAGE_BYTES.min(reply.room().saturating_sub(64)));
+        let page = replica.page(after, PAGE_BYTES.min(reply.capacity().saturating_sub(64)));
         let (head, last) = (page.head, page.last);
         self.append(reply, &Message::Page { boot: instance, head, last, entries: page.entries });
     }

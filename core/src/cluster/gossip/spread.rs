@@ -142,7 +142,7 @@ impl Machine {
         }
         // Including the log entries saves the receiver a request and a response, either of which
         // may be lost.
-        let mut left = ROUND_OPS_BYTES.min(packet.room());
+        let mut left = ROUND_OPS_BYTES.min(packet.capacity());
         for head in news {
             let Some(news) = self.spread.heads.get(&head.boot) else { continue };
             for message in self.ops_after(head.boot, news.before, left) {

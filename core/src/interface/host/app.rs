@@ -131,7 +131,7 @@ pub trait App: Sized {
     /// Returns the read capacity of `conn`. Override this method if the capacity depends on more
     /// than the connection's own state machine.
     fn room_for(&self, conn: ConnId) -> usize {
-        self.io().conns.get(conn).map_or(0, |held| held.machine.room())
+        self.io().conns.get(conn).map_or(0, |held| held.machine.read_capacity())
     }
 
     /// Polls a connection's state machine and handles all its actions. Call this after giving the
@@ -158,12 +158,12 @@ pub trait App: Sized {
     /// Asks the driver to start writing to or resume reading from an open connection as needed, and
     /// schedules the connection's next deadline.
     fn tell(&mut self, conn: ConnId) {
-        let room = self.room_for(conn);
+        let capacity = self.room_for(conn);
         let Io { conns, agenda, actions, .. } = self.io_mut();
         let Some(Held { machine, interest: Some(interest), .. }) = conns.get_mut(conn) else {
             return;
         };
-        interest.tell(conn, Some(machine.outbox()), room, actions);
+        interest.tell(conn, Some(machine.outbox()), capacity, actions);
         agenda.want(conn, machine.deadline());
     }
 

@@ -187,9 +187,9 @@ impl Chunks {
             input.advance(2);
             return Decoded::End;
         }
-        let room = limits.head_bytes.saturating_add(1).saturating_sub(self.partial.len());
+        let capacity = limits.head_bytes.saturating_add(1).saturating_sub(self.partial.len());
         let had = self.partial.len();
-        let more = input.get(..room).unwrap_or(input);
+        let more = input.get(..capacity).unwrap_or(input);
         self.partial.extend_from_slice(more);
         let more = more.len();
         let end = match self.search.find(&self.partial, limits.head_bytes, Syntax::Strict) {

@@ -166,7 +166,7 @@ macro_rules! impl_protocol {
             }
 
             fn room(&self) -> usize {
-                self.room()
+                self.read_capacity()
             }
 
             fn is_cut(&self) -> bool {
@@ -369,7 +369,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Returns the read capacity: the number of bytes that the connection can accept now.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn read_capacity(&self) -> usize {
         let bound = self.limits.head_bytes.max(1);
         match self.reading {
             _ if self.eof => 0,

@@ -164,9 +164,8 @@ impl Machine {
     }
 
     /// Returns the read capacity: the number of bytes that the state machine can accept now.
-    #[doc(alias = "read_capacity")]
-    pub fn room(&self) -> usize {
-        self.conn.room()
+    pub fn read_capacity(&self) -> usize {
+        self.conn.read_capacity()
     }
 
     /// Returns the stream ID for the next request, or `None` if no request can start now.

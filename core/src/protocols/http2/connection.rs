@@ -365,7 +365,7 @@ impl<A: CommonAction> Connection<A> {
     /// The capacity is zero while the outbox is far over its limit. That happens only if the peer
     /// keeps sending frames that require a reply, such as PING, and does not read the replies. Body
     /// data alone never fills the outbox that far.
-    pub(super) fn room(&self) -> usize {
+    pub(super) fn read_capacity(&self) -> usize {
         let full = self.sender.outbox.len() > self.limits.outbox_bytes.saturating_mul(2);
         let over = self.eof || self.lifecycle == Lifecycle::Closed;
         if full || over { 0 } else { READ_MAX }

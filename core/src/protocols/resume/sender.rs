@@ -92,9 +92,10 @@ impl Sender {
     /// backpressure of the call reaches the socket.
     pub(super) fn request(&mut self) -> usize {
         let waiting = self.unsent.len() + self.requested;
-        let room = self.share.limit().saturating_sub(self.in_flight.len()).min(WINDOW_MIN_BYTES);
+        let capacity =
+            self.share.limit().saturating_sub(self.in_flight.len()).min(WINDOW_MIN_BYTES);
         let is_open = !self.has_ended() && !self.is_reset();
-        let more = if is_open { room.saturating_sub(waiting) } else { 0 };
+        let more = if is_open { capacity.saturating_sub(waiting) } else { 0 };
         self.requested += more;
         self.share.set(self.in_flight.len() + waiting + more);
         more

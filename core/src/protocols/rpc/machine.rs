@@ -298,8 +298,8 @@ impl<T: Copy> Machine<T> {
 
     /// Sets the connection's write capacity, and frames queued data round-robin until it is used
     /// up.
-    pub(crate) fn set_room(&mut self, room: usize) {
-        self.sender.set_room(room);
+    pub(crate) fn set_write_capacity(&mut self, capacity: usize) {
+        self.sender.set_write_capacity(capacity);
         while let Some(id) = self.sender.next_turn() {
             let stream = self.streams.get_mut(id).expect("removed streams leave the send queue");
             self.sender.turn(id, stream);
@@ -443,7 +443,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
                 }
             }
             Input::Say { stream, word: event } => self.send_event(stream, event),
-            Input::Room(room) => self.set_room(room),
+            Input::Room(capacity) => self.set_write_capacity(capacity),
             Input::Drain => self.drain(),
             Input::Ping
                 if self.state == ConnectionState::Open && self.heartbeat.ping_sent_at.is_none() =>

@@ -25,7 +25,7 @@ pub(super) struct Sender {
     /// The number of messages handed to the WebSocket, which is also the index of the next message.
     taken: u64,
     /// The connection's remaining write capacity, in bytes.
-    room: usize,
+    write_capacity: usize,
     limits: Arc<Limits>,
 }
 
@@ -46,7 +46,7 @@ struct SendQueues {
 
 impl Sender {
     pub(super) const fn new(limits: Arc<Limits>) -> Self {
-        Self { queues: None, taken: 0, room: 0, limits }
+        Self { queues: None, taken: 0, write_capacity: 0, limits }
     }
 
     pub(super) fn has_message(&self) -> bool {
@@ -124,7 +124,7 @@ impl Sender {
             return;
         }
         if !stream.has_queued_data() {
-            while self.room > 0 && !bytes.is_empty() {
+            while self.write_capacity > 0 && !bytes.is_empty() {
                 let piece = split_front(&mut bytes, self.piece_max());
                 self.put_data(id, piece, end && bytes.is_empty());
             }
@@ -156,8 +156,8 @@ impl Sender {
 
     /// Sets the connection's write capacity. The caller must then serve the streams that
     /// [`next_turn`](Self::next_turn) returns.
-    pub(super) fn set_room(&mut self, room: usize) {
-        self.room = room.saturating_sub(self.pending());
+    pub(super) fn set_write_capacity(&mut self, capacity: usize) {
+        self.write_capacity = capacity.saturating_sub(self.pending());
     }
 
     /// Returns the number of bytes that are framed but not yet handed to the WebSocket.
@@ -173,7 +173,7 @@ impl Sender {
 
     /// Returns the next stream in round-robin order, or `None` if there is no write capacity.
     pub(super) fn next_turn(&mut self) -> Option<StreamId> {
-        if self.room == 0 { None } else { self.queues.as_mut()?.turns.pop() }
+        if self.write_capacity == 0 { None } else { self.queues.as_mut()?.turns.pop() }
     }
 
     /// Sends one chunk of a stream's queued data as a DATA frame. After the last chunk, also sends
@@ -241,7 +241,7 @@ impl Sender {
     /// Returns the payload limit of the next DATA frame: the write capacity, but at least
     /// `PIECE_MIN` and at most `frame_bytes`.
     fn piece_max(&self) -> usize {
-        self.limits.frame_bytes.max(1).min(self.room.max(PIECE_MIN))
+        self.limits.frame_bytes.max(1).min(self.write_capacity.max(PIECE_MIN))
     }
 
     /// Appends a frame header and the payload bytes in `copied` to the current WebSocket message.
@@ -257,7 +257,7 @@ impl Sender {
             header.put(tail);
             tail.extend_from_slice(copied);
         });
-        self.room = self.room.saturating_sub(size);
+        self.write_capacity = self.write_capacity.saturating_sub(size);
         open
     }
 }

@@ -123,8 +123,8 @@ impl<T> Stream<T> {
     /// it may have to be buffered locally.
     pub(super) fn release_credit(&mut self, most: usize) -> Option<usize> {
         let open = self.credit.saturating_add(self.queue.len());
-        let room = varint::wide(most.saturating_sub(open));
-        let count = self.withheld.min(room);
+        let capacity = varint::wide(most.saturating_sub(open));
+        let count = self.withheld.min(capacity);
         if count == 0 || count < self.withheld && count < varint::wide(most / 4) {
             return None;
         }

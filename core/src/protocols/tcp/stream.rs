@@ -294,7 +294,7 @@ impl Stream {
     }
 
     /// Returns the read capacity: how many bytes the stream can accept from its socket now.
-    pub fn room(&self) -> usize {
+    pub fn read_capacity(&self) -> usize {
         let reads = self.input.is_empty() && !self.eof && self.state != State::Closed;
         if reads { self.limits.window_bytes.max(1) } else { 0 }
     }

@@ -168,9 +168,8 @@ impl ClientHandshake {
     }
 
     /// Returns the read capacity: the number of bytes that the handshake can accept now.
-    #[doc(alias = "read_capacity")]
-    pub fn room(&self) -> usize {
-        self.http.room()
+    pub fn read_capacity(&self) -> usize {
+        self.http.read_capacity()
     }
 
     /// Returns the next event, if any. Every event except [`HandshakeEvent::Finish`] ends the
@@ -225,8 +224,8 @@ impl ClientHandshake {
     /// limit.
     fn handle_refusal_body(&mut self, bytes: &[u8], end: bool) -> Option<HandshakeEvent> {
         let refusal = self.refusal.as_mut()?;
-        let room = REFUSAL_MAX.saturating_sub(refusal.body.len());
-        refusal.body.extend_from_slice(bytes.get(..room).unwrap_or(bytes));
+        let capacity = REFUSAL_MAX.saturating_sub(refusal.body.len());
+        refusal.body.extend_from_slice(bytes.get(..capacity).unwrap_or(bytes));
         let whole = end || refusal.body.len() >= REFUSAL_MAX;
         whole.then(|| self.give_up(Reason::Closed))
     }

@@ -128,8 +128,7 @@ impl<T: Copy> Machine<T> {
     /// Flow control bounds body data, but not replies such as pongs, so reading stops if the peer
     /// lets them pile up in the outbox. Locally opened requests raise that limit. Otherwise two
     /// peers with full outboxes could deadlock, each waiting for the other to read.
-    #[doc(alias = "read_capacity")]
-    pub fn room(&self) -> usize {
+    pub fn read_capacity(&self) -> usize {
         let asked = self.rpc.opened().saturating_mul(self.rpc.limits.head_bytes);
         let most = self.rpc.limits.outbox_bytes.saturating_mul(4).saturating_add(asked);
         let flooded = self.outbox().len() > most;
@@ -327,8 +326,8 @@ impl<T: Copy> Machine<T> {
         let now = self.clock.now();
         let most = self.data_max();
         loop {
-            let room = most.saturating_sub(self.outbox().len());
-            self.rpc.set_room(room);
+            let capacity = most.saturating_sub(self.outbox().len());
+            self.rpc.set_write_capacity(capacity);
             if !self.rpc.has_message() {
                 return;
             }

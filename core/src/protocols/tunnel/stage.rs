@@ -44,7 +44,7 @@ pub(crate) trait Handshake {
     fn outbox(&self) -> Option<&Outbox>;
 
     /// Returns the read capacity: the number of bytes that the handshake can accept now.
-    fn room(&self) -> usize;
+    fn read_capacity(&self) -> usize;
 }
 
 impl<H: Handshake, T: Copy> Stage<H, T> {
@@ -110,10 +110,10 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
     }
 
     /// Returns the read capacity: the number of bytes that the handshake or tunnel can accept now.
-    pub(crate) fn room(&self) -> usize {
+    pub(crate) fn read_capacity(&self) -> usize {
         match self {
-            Self::Opening(handshake) => handshake.room(),
-            Self::Open(tunnel) => tunnel.room(),
+            Self::Opening(handshake) => handshake.read_capacity(),
+            Self::Open(tunnel) => tunnel.read_capacity(),
             Self::Closed => 0,
         }
     }
@@ -160,7 +160,7 @@ impl Handshake for Dial {
         if let Self::Upgrading(handshake) = self { Some(handshake.outbox()) } else { None }
     }
 
-    fn room(&self) -> usize {
-        if let Self::Upgrading(handshake) = self { handshake.room() } else { 0 }
+    fn read_capacity(&self) -> usize {
+        if let Self::Upgrading(handshake) = self { handshake.read_capacity() } else { 0 }
     }
 }

@@ -291,8 +291,8 @@ impl Connection for Http1Connection {
         Some(self.http.outbox())
     }
 
-    fn room(&self) -> usize {
-        self.http.room()
+    fn read_capacity(&self) -> usize {
+        self.http.read_capacity()
     }
 
     fn expire(&mut self, now: Instant) {

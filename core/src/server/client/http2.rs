@@ -317,8 +317,8 @@ impl Connection for Http2Connection {
         Some(self.http.outbox())
     }
 
-    fn room(&self) -> usize {
-        self.http.room()
+    fn read_capacity(&self) -> usize {
+        self.http.read_capacity()
     }
 
     fn role(&self) -> Role {

@@ -402,8 +402,8 @@ impl Connection for TcpConnection {
         Some(self.stream.outbox())
     }
 
-    fn room(&self) -> usize {
-        self.stream.room()
+    fn read_capacity(&self) -> usize {
+        self.stream.read_capacity()
     }
 
     fn drain(&mut self, now: Instant, step: Step) {

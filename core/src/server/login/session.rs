@@ -47,11 +47,11 @@ impl Session {
         // The extension first uses the room that the subject and the address leave.
         let spare = 2 * NAME_MAX - user.subject.len() - user.email.as_ref().map_or(0, String::len);
         let extension = extension::encode(&user).map_or(0, |text| text.len() + 2);
-        let room = GROUPS_BYTES - extension.saturating_sub(spare);
+        let capacity = GROUPS_BYTES - extension.saturating_sub(spare);
         user.groups.retain(|group| !group.is_empty());
         let (count, ignores_case) = (user.groups.len(), user.github_login.is_some());
         user.groups.retain(is_name);
-        if user.groups.iter().map(|group| group.len() + 2).sum::<usize>() > room {
+        if user.groups.iter().map(|group| group.len() + 2).sum::<usize>() > capacity {
             let in_rule = |group: &str| rule.is_some_and(|it| it.has_group(group, ignores_case));
             user.groups.retain(|group| in_rule(group) || agent.contains(group));
             // One group suffices for each list, so the groups of one must not displace the other's.
@@ -64,7 +64,7 @@ impl Session {
             let mut size = 0;
             user.groups.retain(|group| {
                 size += group.len() + 2;
-                size <= room
+                size <= capacity
             });
         }
         user.are_groups_truncated = user.groups.len() < count;

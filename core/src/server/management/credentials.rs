@@ -45,7 +45,7 @@ pub(in crate::server) fn create(tx: &mut Transaction<'_>) -> Result<Output, Erro
     let generation = tx.epoch(&name);
     let id = new_id(tx, &name)?;
     let key = credential_prefix(&name) + &id;
-    let obsolete = require_room(tx, &name)?;
+    let obsolete = require_capacity(tx, &name)?;
     let token = token::generate((&name, &id), &credential, tx.request.unix, tx.rng);
     credential.hash = token::hash(token.as_bytes());
     let mut entry = Entry { generation, ..Entry::read(tx.records, &key) };
@@ -125,7 +125,7 @@ fn children<'a>(tx: &'a Transaction<'_>, name: &str, id: &'a str) -> impl Iterat
 
 /// Fails if the caller may not have another valid credential. Returns the key of an expired
 /// credential that must give up its record.
-fn require_room(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, Error> {
+fn require_capacity(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, Error> {
     let all = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), "");
     let keys = all.take_while(|_| tx.tenant().is_some()).filter(|it| it.expires == NEVER);
     let end_of = |key: &str| tx.registry().credentials.get(key).map(|it| end(it.expires));
@@ -133,7 +133,7 @@ fn require_room(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, Erro
     let unix = tx.request.unix;
     let is_old = |at: Option<u64>| at.is_some_and(|at| at.saturating_add(RETENTION) <= unix);
     let recent = all.iter().filter(|it| !is_old(it.0));
-    tx.require_room("credentials", recent.map(|it| it.0.is_some_and(|at| at > unix)))?;
+    tx.require_capacity("credentials", recent.map(|it| it.0.is_some_and(|at| at > unix)))?;
     let oldest = all.iter().filter(|it| is_old(it.0) && all.len() >= RECORDS_MAX).min();
     Ok(oldest.map(|it| it.1.into()))
 }
@@ -158,7 +158,7 @@ fn extend(
             "nothing was changed: a node older than 0.1.4 would close the credential's tunnels";
         return Err(Error::new(409, "unsupported_node", why));
     } else if end(current.expires) <= tx.request.unix {
-        require_room(tx, &current.tenant)?;
+        require_capacity(tx, &current.tenant)?;
     }
     let mut capped = Credential { expires: requested, ..Credential::default() };
     inherit(tx, &mut capped)?;

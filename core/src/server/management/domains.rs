@@ -196,7 +196,10 @@ fn require_claimable(tx: &Transaction<'_>, host: &str) -> Result<(), Error> {
         return Err(Error::invalid("name", "only the server's operator can assign this name"));
     }
     let domains = &tx.index.domains;
-    tx.require_room("domains", domains.of_tenant(tenant).map(|key| domains.endpoint(key).is_some()))
+    tx.require_capacity(
+        "domains",
+        domains.of_tenant(tenant).map(|key| domains.endpoint(key).is_some()),
+    )
 }
 
 /// Fails if a wildcard for the names below `parent` would cover those of other tenants.

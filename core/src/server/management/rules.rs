@@ -68,7 +68,10 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let is_new = entry.object.is_none();
     if is_new {
         let all = owned_rules(tx.records, owner(key), "").filter(|it| it.expires == NEVER);
-        tx.require_room("rules", all.map(|it| tx.registry().rules.get(it.key_text()).is_some()))?;
+        tx.require_capacity(
+            "rules",
+            all.map(|it| tx.registry().rules.get(it.key_text()).is_some()),
+        )?;
     }
     let dropped = dropped_keys(tx, entry.object.as_ref(), &rule)?;
     tx.save((key, key), &mut entry, Some(rule))?;

@@ -170,7 +170,7 @@ impl<'a> Transaction<'a> {
 
     /// Fails if the caller is a tenant who may not create another object. `exists` has an item for
     /// each of the tenant's records of that type, which is `false` for a deleted object.
-    pub(super) fn require_room(
+    pub(super) fn require_capacity(
         &self,
         what: &str,
         exists: impl Iterator<Item = bool>,

@@ -412,7 +412,12 @@ impl Cluster {
                 match request.pump(now) {
                     Progress::On => {
                         let mut interest = request.interest;
-                        interest.tell(conn, request.outbox(), request.room(), &mut self.actions);
+                        interest.tell(
+                            conn,
+                            request.outbox(),
+                            request.read_capacity(),
+                            &mut self.actions,
+                        );
                         request.interest = interest;
                         break;
                     }
@@ -431,8 +436,8 @@ impl Cluster {
         self.requests.get(conn).and_then(PeerRequest::outbox)
     }
 
-    pub(super) fn room(&self, conn: ConnId) -> usize {
-        self.requests.get(conn).map_or(0, PeerRequest::room)
+    pub(super) fn read_capacity(&self, conn: ConnId) -> usize {
+        self.requests.get(conn).map_or(0, PeerRequest::read_capacity)
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {

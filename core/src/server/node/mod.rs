@@ -579,7 +579,7 @@ impl Host for Node {
     }
 
     fn room(&self, conn: ConnId) -> usize {
-        self.cluster.as_ref().map_or(0, |cluster| cluster.room(conn))
+        self.cluster.as_ref().map_or(0, |cluster| cluster.read_capacity(conn))
     }
 
     fn poll_event(&mut self) -> Option<event::Event> {

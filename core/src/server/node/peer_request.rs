@@ -80,7 +80,7 @@ impl PeerRequest {
         let mut http = client::Machine::new(now, Arc::clone(limits));
         let mut fields = Fields::with_capacity(3, 96);
         fields.push(b"host", format!("{}", self.addr).as_bytes());
-        let room = match &self.purpose {
+        let capacity = match &self.purpose {
             Purpose::Gossip(_, query)
             | Purpose::Records(_, query)
             | Purpose::Turn(_, query)
@@ -100,7 +100,7 @@ impl PeerRequest {
                 STATUS_MAX
             }
         };
-        http.handle(now, client::Input::Credit(room));
+        http.handle(now, client::Input::Credit(capacity));
         self.http = Some(http);
     }
 
@@ -160,8 +160,8 @@ impl PeerRequest {
         self.http.as_ref().map(client::Machine::outbox)
     }
 
-    pub(super) fn room(&self) -> usize {
-        self.http.as_ref().map_or(0, client::Machine::room)
+    pub(super) fn read_capacity(&self) -> usize {
+        self.http.as_ref().map_or(0, client::Machine::read_capacity)
     }
 
     pub(super) fn deadline(&self) -> Instant {
@@ -199,7 +199,7 @@ mod tests {
                 Progress::On => {}
                 over @ (Progress::Finish | Progress::Over(_)) => return over,
             }
-            let (piece, rest) = left.split_at(request.room().min(left.len()));
+            let (piece, rest) = left.split_at(request.read_capacity().min(left.len()));
             if piece.is_empty() {
                 return Progress::On;
             }

@@ -84,8 +84,8 @@ impl ClusterQuery for Problems {
         Overview::ALL.merge(&mut part.health, other.health);
         part.traffic.add(other.traffic);
         part.usage_full.extend(other.usage_full);
-        let room = RENEWALS_MAX.saturating_sub(part.renewals.len());
-        part.renewals.extend(other.renewals.into_iter().take(room));
+        let capacity = RENEWALS_MAX.saturating_sub(part.renewals.len());
+        part.renewals.extend(other.renewals.into_iter().take(capacity));
         // A part comes from one node.
         part.digests.extend(other.digests.into_iter().take(1));
     }

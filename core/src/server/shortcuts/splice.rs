@@ -226,9 +226,9 @@ impl Connection for SpliceHalf {
         }
     }
 
-    fn room(&self) -> usize {
+    fn read_capacity(&self) -> usize {
         match &self.stage {
-            Stage::Upgrading(handshake) => handshake.room(),
+            Stage::Upgrading(handshake) => handshake.read_capacity(),
             Stage::Open => self.limits.outbox_bytes.saturating_sub(self.in_flight),
             Stage::Connecting(_) | Stage::Closed => 0,
         }

@@ -143,8 +143,8 @@ impl Part {
         for (age, counts) in other.series {
             self.series.entry(age).or_default().add(&counts);
         }
-        let room = MERGED_MAX.saturating_sub(self.partly_open.len());
-        self.partly_open.extend(other.partly_open.into_iter().take(room));
+        let capacity = MERGED_MAX.saturating_sub(self.partly_open.len());
+        self.partly_open.extend(other.partly_open.into_iter().take(capacity));
         self.truncated |= other.truncated;
         self.active = self.active.max(other.active);
         self.total.add(other.total);

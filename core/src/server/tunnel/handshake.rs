@@ -200,7 +200,7 @@ impl Handshake for ServerHandshake {
         Some(self.http.outbox())
     }
 
-    fn room(&self) -> usize {
-        self.http.room()
+    fn read_capacity(&self) -> usize {
+        self.http.read_capacity()
     }
 }

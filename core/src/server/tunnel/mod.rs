@@ -7,8 +7,8 @@ macro_rules! delegate_to_stage {
             self.stage.outbox()
         }
 
-        fn room(&self) -> usize {
-            self.stage.room()
+        fn read_capacity(&self) -> usize {
+            self.stage.read_capacity()
         }
 
         fn min_rtt(&self) -> Option<core::time::Duration> {

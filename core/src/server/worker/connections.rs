@@ -231,8 +231,8 @@ impl Entry {
     }
 
     /// Returns the read capacity, which is 0 while the connection's quota check is pending.
-    pub(super) fn room(&self) -> usize {
-        if self.quota_state == QuotaState::Pending { 0 } else { self.connection().room() }
+    pub(super) fn read_capacity(&self) -> usize {
+        if self.quota_state == QuotaState::Pending { 0 } else { self.connection().read_capacity() }
     }
 
     /// Reports changes of the connection's read and write interest to the driver.
@@ -243,7 +243,7 @@ impl Entry {
     ) {
         let mut interest = self.interest;
         let connection = self.connection();
-        interest.tell(conn, connection.outbox(), self.room(), actions);
+        interest.tell(conn, connection.outbox(), self.read_capacity(), actions);
         self.interest = interest;
     }
 }

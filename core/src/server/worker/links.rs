@@ -179,7 +179,7 @@ impl Worker {
     ) {
         let begins = matches!(event, StreamEvent::Request { .. });
         let link =
-            if begins { self.link_with_room(instance) } else { self.link_of(instance, call) };
+            if begins { self.link_with_capacity(instance) } else { self.link_of(instance, call) };
         match link {
             Some(conn) => {
                 let now = self.clock.now();
@@ -197,9 +197,9 @@ impl Worker {
 
     /// Returns the oldest link to a node that is not full, or dials a new link. Preferring old
     /// links lets the extra ones become idle and close.
-    fn link_with_room(&mut self, instance: InstanceId) -> Option<ConnId> {
-        let has_room = |conn: &ConnId| self.link(*conn).is_some_and(|link| !link.is_full());
-        let found = self.links.to(instance).iter().copied().find(has_room);
+    fn link_with_capacity(&mut self, instance: InstanceId) -> Option<ConnId> {
+        let has_capacity = |conn: &ConnId| self.link(*conn).is_some_and(|link| !link.is_full());
+        let found = self.links.to(instance).iter().copied().find(has_capacity);
         found.or_else(|| self.dial(instance))
     }
 

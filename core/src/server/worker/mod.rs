@@ -485,7 +485,7 @@ impl Host for Worker {
     }
 
     fn room(&self, conn: ConnId) -> usize {
-        self.conns.get(conn).map_or(0, Entry::room)
+        self.conns.get(conn).map_or(0, Entry::read_capacity)
     }
 
     fn min_rtt(&self, conn: ConnId) -> Option<Duration> {

@@ -21,7 +21,7 @@ pub(super) struct Deferred {
 impl Deferred {
     /// Returns whether another request may wait for `limit`. More than one bucket's worth of
     /// requests could not be admitted anyway.
-    fn has_room(&self, limit: &RateLimit) -> bool {
+    fn has_capacity(&self, limit: &RateLimit) -> bool {
         let waiting = self.queues.get(&limit.key).map_or(0, VecDeque::len);
         self.total < DEFERRED_MAX && u32::try_from(waiting).is_ok_and(|count| count < limit.most)
     }
@@ -100,7 +100,7 @@ impl Worker {
             let Some(limit) = slot else { continue };
             match self.rates.take(self.clock.now(), limit) {
                 Verdict::Allowed => *slot = None,
-                Verdict::Deferred if self.deferred.has_room(limit) => {
+                Verdict::Deferred if self.deferred.has_capacity(limit) => {
                     return self.deferred.push(limit.key.clone(), charge);
                 }
                 Verdict::Deferred | Verdict::Refused => {

@@ -288,12 +288,12 @@ impl App for Http1Client {
     }
 
     fn room_for(&self, conn: ConnId) -> usize {
-        self.io.conns.get(conn).map_or(0, |connection| if connection.paused { 0 } else { ROOM })
+        self.io.conns.get(conn).map_or(0, |connection| if connection.paused { 0 } else { CAPACITY })
     }
 }
 
 /// Maximum number of bytes that the client reads at once.
-const ROOM: usize = 64 * 1024;
+const CAPACITY: usize = 64 * 1024;
 
 /// How long the client waits for the peer's FIN after sending its own.
 const LINGER: Duration = Duration::from_secs(2);

@@ -158,9 +158,9 @@ impl Http2Client {
         while let Some(id) = self.waiting.front().copied() {
             let fine = |http: &http2::Machine| !http.is_leaving() && !http.is_silent();
             let usable = self.io.conns.iter().find(|(_, held)| fine(&held.machine));
-            let room = usable
+            let capacity = usable
                 .map(|(conn, held)| (conn, held.machine.next_stream().filter(|_| held.is_open())));
-            let Some((conn, stream)) = room else { return self.connect() };
+            let Some((conn, stream)) = capacity else { return self.connect() };
             let Some(stream) = stream else { return };
             self.waiting.pop_front();
             self.ask(id, conn, stream);

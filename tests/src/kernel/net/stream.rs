@@ -74,10 +74,10 @@ impl Net {
         }
         let flow = link.flow_mut(socket.way);
         flow.apply_window_updates(now);
-        let room = narrow(flow.send_limit - flow.sent);
+        let capacity = narrow(flow.send_limit - flow.sent);
         let to_fault = flow.hits.front().map_or(u64::MAX, |(byte, _)| byte - flow.sent);
-        let most = outbox.len().min(room).min(narrow(to_fault));
-        flow.blocked = room < outbox.len();
+        let most = outbox.len().min(capacity).min(narrow(to_fault));
+        flow.blocked = capacity < outbox.len();
         if most == 0 {
             flow.wake_writer(socket, events);
             return Ok(0);

@@ -29,8 +29,8 @@ pub trait End: Debug {
     fn say(&mut self, now: Instant, input: Input<u64>);
     /// Returns the machine's next action.
     fn next(&mut self) -> Option<Action<u64>>;
-    /// Writes the machine's pending output to `pipe`, up to about `room` bytes.
-    fn write(&mut self, now: Instant, room: usize, pipe: &mut Pipe);
+    /// Writes the machine's pending output to `pipe`, up to about `capacity` bytes.
+    fn write(&mut self, now: Instant, capacity: usize, pipe: &mut Pipe);
     /// Reads up to `most` bytes from `pipe` and returns the number read.
     fn read(&mut self, now: Instant, most: usize, pipe: &mut Pipe) -> usize;
     /// Advances the machine's clock to `now`.
@@ -60,9 +60,9 @@ impl End for rpc::Machine<u64> {
         self.poll()
     }
 
-    fn write(&mut self, now: Instant, room: usize, pipe: &mut Pipe) {
-        self.handle(now, Input::Room(room));
-        let mut left = room;
+    fn write(&mut self, now: Instant, capacity: usize, pipe: &mut Pipe) {
+        self.handle(now, Input::Room(capacity));
+        let mut left = capacity;
         while left > 0 && self.has_message() {
             let mut message = self.take_message();
             let bytes = message.copy_to_bytes(message.remaining());
@@ -128,8 +128,8 @@ impl End for tunnel::Machine<u64> {
         }
     }
 
-    fn write(&mut self, now: Instant, room: usize, pipe: &mut Pipe) {
-        let bytes: Vec<u8> = self.outbox().pieces().flatten().copied().take(room).collect();
+    fn write(&mut self, now: Instant, capacity: usize, pipe: &mut Pipe) {
+        let bytes: Vec<u8> = self.outbox().pieces().flatten().copied().take(capacity).collect();
         pipe.extend(bytes.iter().copied().map(Some));
         if !bytes.is_empty() {
             self.handle(now, tunnel::Input::Sent(bytes.len()));
@@ -313,10 +313,10 @@ impl<E: End> Pair<E> {
         assert_eq!(self.ends[side].deadline(), None, "a deadline remains after closing");
     }
 
-    /// Writes up to about `room` bytes from `side`. Returns whether any were written.
-    pub fn write(&mut self, side: usize, room: usize) -> bool {
+    /// Writes up to about `capacity` bytes from `side`. Returns whether any were written.
+    pub fn write(&mut self, side: usize, capacity: usize) -> bool {
         let before = self.pipes[1 - side].len();
-        self.ends[side].write(self.now, room, &mut self.pipes[1 - side]);
+        self.ends[side].write(self.now, capacity, &mut self.pipes[1 - side]);
         self.check_actions(side);
         self.pipes[1 - side].len() > before
     }

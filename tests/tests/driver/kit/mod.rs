@@ -68,7 +68,7 @@ struct Conn {
     full: bool,
 }
 
-const ROOM: usize = 256 * 1024;
+const CAPACITY: usize = 256 * 1024;
 
 impl Mover {
     pub fn new(way: Way, seen: Sender<Seen>) -> Self {
@@ -169,7 +169,7 @@ impl Machine for Mover {
                 let Some(to) = self.conns.get_mut(conn) else { return };
                 bytes::Buf::advance(&mut to.outbox, count);
                 let from = to.peer;
-                if to.outbox.len() < ROOM
+                if to.outbox.len() < CAPACITY
                     && let Some(from) = from
                 {
                     self.actions.push_back(Action::Read(from));
@@ -218,11 +218,11 @@ impl Host for Mover {
 
     fn room(&self, conn: ConnId) -> usize {
         if let Way::Mail { .. } = self.way {
-            return ROOM;
+            return CAPACITY;
         }
         let peer = self.conns.get(conn).and_then(|c| c.peer);
         let to = peer.and_then(|peer| self.conns.get(peer));
-        to.map_or(0, |to| ROOM.saturating_sub(to.outbox.len()))
+        to.map_or(0, |to| CAPACITY.saturating_sub(to.outbox.len()))
     }
 }
 

@@ -75,12 +75,12 @@ impl Way {
             let (up, down) = (self.home().bytes(at), self.agent.out.remove(&self.down));
             self.waits[1].extend(up);
             self.waits[0].extend(down.unwrap_or_default());
-            if !self.waits[1].is_empty() && self.agent.agent.room(self.down) > 0 {
+            if !self.waits[1].is_empty() && self.agent.agent.read_capacity(self.down) > 0 {
                 let bytes = std::mem::take(&mut self.waits[1]);
                 self.agent.receive(self.down, &bytes);
                 moved = true;
             }
-            if !self.waits[0].is_empty() && self.home().has_room(at) {
+            if !self.waits[0].is_empty() && self.home().has_capacity(at) {
                 let bytes = std::mem::take(&mut self.waits[0]);
                 self.home().receive(at, &bytes);
                 moved = true;
@@ -126,7 +126,7 @@ impl Way {
     /// reading it.
     pub(crate) fn say(&mut self, client: At, bytes: &[u8]) {
         let node = self.node();
-        if !node.closed.contains(&client) && node.has_room(client) {
+        if !node.closed.contains(&client) && node.has_capacity(client) {
             node.receive(client, bytes);
         }
         self.pump();
@@ -168,7 +168,7 @@ impl Way {
     /// Sends bytes from the service. Does nothing if the agent has closed the connection or stopped
     /// reading it.
     pub(crate) fn answer(&mut self, conn: ConnId, bytes: &[u8]) {
-        if !self.agent.closed.contains(&conn) && self.agent.agent.room(conn) > 0 {
+        if !self.agent.closed.contains(&conn) && self.agent.agent.read_capacity(conn) > 0 {
             self.agent.receive(conn, bytes);
         }
         self.pump();

@@ -126,7 +126,7 @@ impl Agent {
         }
         let bytes: Vec<u8> = self.tunnel.outbox().pieces().flatten().copied().collect();
         let gone = rig.closed.contains(&self.at);
-        if bytes.is_empty() || gone || rig.workers[self.at.0].room(self.at.1) == 0 {
+        if bytes.is_empty() || gone || rig.workers[self.at.0].read_capacity(self.at.1) == 0 {
             return false;
         }
         self.tunnel.handle(rig.now, tunnel::Input::Sent(bytes.len()));

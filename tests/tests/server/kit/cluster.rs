@@ -189,7 +189,7 @@ impl Cluster {
             }
             for ((from, here), (to, there)) in [(a, b), (b, a)] {
                 let gone = self.nodes[to].closed.contains(&there);
-                if !gone && self.nodes[to].has_room(there) {
+                if !gone && self.nodes[to].has_capacity(there) {
                     let bytes = self.nodes[from].bytes(here);
                     if !bytes.is_empty() {
                         moved = true;

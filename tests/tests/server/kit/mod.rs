@@ -206,7 +206,7 @@ impl Rig {
     }
 
     pub fn receive(&mut self, (worker, conn): At, bytes: &[u8]) {
-        assert!(self.workers[worker].room(conn) > 0, "no read capacity on {conn:?}");
+        assert!(self.workers[worker].read_capacity(conn) > 0, "no read capacity on {conn:?}");
         self.input(worker, Input::Received { conn, bytes: BytesMut::from(bytes) });
     }
 
@@ -268,8 +268,8 @@ impl Rig {
     }
 
     /// Returns whether a connection has read capacity.
-    pub fn has_room(&self, (worker, conn): At) -> bool {
-        self.workers[worker].room(conn) > 0
+    pub fn has_capacity(&self, (worker, conn): At) -> bool {
+        self.workers[worker].read_capacity(conn) > 0
     }
 
     /// Returns the earliest deadline of the workers and the control plane.

@@ -64,9 +64,9 @@ impl Uploader {
     pub fn pump(&mut self, c: &mut Cluster) {
         loop {
             let (now, received) = (c.nodes[0].now, c.nodes[0].bytes(self.at)[..].into());
-            let room = if c.nodes[0].has_room(self.at) { 16 * 1024 } else { 0 };
+            let capacity = if c.nodes[0].has_capacity(self.at) { 16 * 1024 } else { 0 };
             let front = |outbox: &Outbox| -> Vec<u8> {
-                outbox.pieces().flatten().take(room).copied().collect()
+                outbox.pieces().flatten().take(capacity).copied().collect()
             };
             let bytes = match &mut self.http {
                 Http::One(http) => {

@@ -121,9 +121,9 @@ impl Puppet {
     }
 
     fn tell(&mut self, conn: ConnId) {
-        let room = self.room(conn);
+        let capacity = self.read_capacity(conn);
         if let Some((outbox, told)) = self.conns.get_mut(conn) {
-            told.tell(conn, Some(outbox), room, &mut self.actions);
+            told.tell(conn, Some(outbox), capacity, &mut self.actions);
         }
     }
 }

@@ -120,9 +120,9 @@ impl<P: Platform> Listeners<P> {
     ) -> bool {
         let Some(Some(acceptor)) = self.acceptors.get_mut(index) else { return false };
         acceptor.paused = occupancy.full && !acceptor.closing;
-        let has_room = !acceptor.paused;
+        let has_capacity = !acceptor.paused;
         let Some(handle) = self.balancer.as_ref().filter(|_| acceptor.is_shared()) else {
-            return has_room;
+            return has_capacity;
         };
         let full = self.acceptors.iter().flatten().any(|one| one.is_shared() && one.paused);
         let accepts = handle.accepts(now, occupancy.connections, full);
@@ -131,7 +131,7 @@ impl<P: Platform> Listeners<P> {
             (true, false) => self.acceptors.iter_mut().flatten().for_each(Acceptor::deregister),
             (false, false) | (true, true) => {}
         }
-        accepts && has_room
+        accepts && has_capacity
     }
 
     /// Resumes accepting on a port that now has `left` handshakes in progress. Reports a closed

@@ -312,7 +312,7 @@ fn read_deferred<H: Host>(io: &mut impl Io<H>) -> bool {
 /// with `Action::Read`.
 fn resume_paused<H: Host>(io: &mut impl Io<H>, host: &H) -> bool {
     let mut paused = mem::take(&mut io.scheduler().paused);
-    for conn in paused.extract_if(.., |conn| host.room(*conn) > 0) {
+    for conn in paused.extract_if(.., |conn| host.read_capacity(*conn) > 0) {
         resume_reading(io, conn);
     }
     io.scheduler().paused = paused;
@@ -352,7 +352,7 @@ fn write<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) {
         Err(Stop::Later) => io.scheduler().later.push(Token::Write(conn)),
         // The peer may have sent data before it reset the connection. Read that data first; the
         // read then ends with the same error.
-        Err(Stop::Broken(Fault::Reset)) if channel.is_reading() && host.room(conn) > 0 => {
+        Err(Stop::Broken(Fault::Reset)) if channel.is_reading() && host.read_capacity(conn) > 0 => {
             io.scheduler().wake(Token::Read(conn));
         }
         Err(Stop::Broken(fault)) => io.fail(conn, fault),

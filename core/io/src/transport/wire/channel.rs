@@ -149,9 +149,9 @@ impl Channel {
         Event::Open
     }
 
-    /// Returns the next event of the connection. `room` is the state machine's read capacity: at 0,
-    /// reading pauses unless a handshake is in progress.
-    pub fn read(&mut self, socket: &mut impl Socket, room: usize) -> Result<Event, Stop> {
+    /// Returns the next event of the connection. `capacity` is the state machine's read capacity:
+    /// at 0, reading pauses unless a handshake is in progress.
+    pub fn read(&mut self, socket: &mut impl Socket, capacity: usize) -> Result<Event, Stop> {
         if let Some(stage) = &mut self.preface {
             let rest = stage.run(socket, &mut self.wire)?;
             self.end_preface(rest);
@@ -162,8 +162,8 @@ impl Channel {
         if self.proxy.as_mut().is_some_and(|proxy| mem::take(&mut proxy.expires)) {
             return Ok(Event::Expiring);
         }
-        let Some(mut proxy) = self.proxy.take() else { return self.read_from(socket, room) };
-        let found = self.read_from(&mut proxy.over(socket), room);
+        let Some(mut proxy) = self.proxy.take() else { return self.read_from(socket, capacity) };
+        let found = self.read_from(&mut proxy.over(socket), capacity);
         self.proxy = Some(proxy);
         found
     }
@@ -199,10 +199,10 @@ impl Channel {
         self.info.take_if(|_| self.known).map(|info| Notice::Accepting { conn, info })
     }
 
-    fn read_from(&mut self, socket: &mut impl Socket, room: usize) -> Result<Event, Stop> {
+    fn read_from(&mut self, socket: &mut impl Socket, capacity: usize) -> Result<Event, Stop> {
         loop {
             // Handshakes proceed regardless of the state machine's read capacity.
-            let full = room == 0 && self.wire.is_open();
+            let full = capacity == 0 && self.wire.is_open();
             if full && self.reading == Reading::On {
                 self.reading = Reading::Paused;
             }

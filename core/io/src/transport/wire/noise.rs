@@ -124,8 +124,8 @@ impl Session for Noise {
         let mut taken = 0;
         for mut piece in outbox.pieces() {
             while !piece.is_empty() && taken < ENCRYPT_AHEAD {
-                let room = RECORD_MAX - record.len();
-                let (front, rest) = piece.split_at(piece.len().min(room));
+                let capacity = RECORD_MAX - record.len();
+                let (front, rest) = piece.split_at(piece.len().min(capacity));
                 record.extend_from_slice(front);
                 taken += front.len();
                 piece = rest;

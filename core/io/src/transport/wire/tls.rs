@@ -360,7 +360,7 @@ fn handle_state<D>(
             Output::Nothing => Ok(Step::Idle(Sealed::default())),
             Output::Bytes(bytes) => seal(&mut traffic, bytes, outbox).map(Step::Idle),
             Output::End => {
-                put(outbox, ALERT, |room| traffic.queue_close_notify(room))?;
+                put(outbox, ALERT, |capacity| traffic.queue_close_notify(capacity))?;
                 Ok(Step::Idle(Sealed::default()))
             }
         },
@@ -405,7 +405,7 @@ fn seal<D>(
     let mut encrypt = |plain: &[u8]| {
         sealed.bytes += plain.len();
         sealed.records += 1;
-        put(to, plain.len(), |room| traffic.encrypt(plain, room))
+        put(to, plain.len(), |capacity| traffic.encrypt(plain, capacity))
     };
     let mut short = Vec::new();
     let mut left = ENCRYPT_AHEAD;

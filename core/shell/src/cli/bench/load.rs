@@ -453,8 +453,8 @@ impl App for Load {
                 self.tally.late_bytes_in += if self.is_late() { count } else { 0 };
                 self.io.say(id, machine::Input(stream, http1::Input::Credit(bytes.len())));
                 if let Some(asked) = self.asked(id, stream).filter(|asked| asked.status >= 400) {
-                    let room = BODY_KEPT.saturating_sub(asked.body.len());
-                    asked.body.extend(bytes.iter().take(room));
+                    let capacity = BODY_KEPT.saturating_sub(asked.body.len());
+                    asked.body.extend(bytes.iter().take(capacity));
                 }
                 if end {
                     self.answered(id, stream);

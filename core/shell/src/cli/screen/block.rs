@@ -312,11 +312,12 @@ impl Block {
         let status = paint(&colour, &status, viewport);
         // Truncate the path if necessary to make space for the failure reason.
         let taken = if end.is_empty() { 0 } else { measure_text_width(&end).max(RESULT_WIDTH) };
-        let room = (viewport.width + RESULT_WIDTH).saturating_sub(FIXED_WIDTH + of.len() + taken);
-        let room = room.clamp(PATH_MIN_WIDTH, 40);
+        let capacity =
+            (viewport.width + RESULT_WIDTH).saturating_sub(FIXED_WIDTH + of.len() + taken);
+        let capacity = capacity.clamp(PATH_MIN_WIDTH, 40);
         let path = escape(path);
-        let path = truncate_str(&path, room, "…");
-        let pad = " ".repeat(room.saturating_sub(measure_text_width(&path)));
+        let path = truncate_str(&path, capacity, "…");
+        let pad = " ".repeat(capacity.saturating_sub(measure_text_width(&path)));
         let line =
             format!("{of}{method:<6} {path}{pad}  {status}  {:>6} ms   {end}", millis(*took));
         let user = escape(request.subject.as_deref().unwrap_or_default());
@@ -368,12 +369,12 @@ fn describe_reason(reason: Reason, most: usize) -> String {
 /// first.
 fn render_listeners(rows: &[Row], now: Instant, viewport: Viewport) -> Vec<String> {
     // Reserve three rows: the count of hidden listeners, the request counts, and the cursor.
-    let room = (viewport.height / 2).max(3).min(viewport.height.saturating_sub(3)).max(1);
+    let capacity = (viewport.height / 2).max(3).min(viewport.height.saturating_sub(3)).max(1);
     let mut seen: Vec<&Row> = rows.iter().collect();
-    if seen.len() > room {
+    if seen.len() > capacity {
         seen.sort_by(|a, b| a.status.cmp(&b.status));
     }
-    let hidden = seen.split_off(seen.len().min(room));
+    let hidden = seen.split_off(seen.len().min(capacity));
     // Limit the width of names to leave space for the status.
     let most = (viewport.width / 4).max(8);
     let widest = |text: fn(&Listed) -> &str| {

@@ -36,7 +36,8 @@ impl Machine {
     pub(super) fn switches_early(&self) -> bool {
         let conn = &self.conn;
         let owes = !self.exchange.offered.is_empty() && matches!(conn.writing, Writing::Body(_));
-        let has_room = !conn.eof && conn.input.len() < conn.limits.head_bytes;
-        owes && has_room && matches!(conn.input.get(..12), Some(b"HTTP/1.1 101" | b"HTTP/1.0 101"))
+        let has_capacity = !conn.eof && conn.input.len() < conn.limits.head_bytes;
+        owes && has_capacity
+            && matches!(conn.input.get(..12), Some(b"HTTP/1.1 101" | b"HTTP/1.0 101"))
     }
 }

@@ -192,12 +192,12 @@ fn reading_pauses_while_too_many_ping_acks_are_queued() {
     rig.head(1, GET, true);
     rig.respond(1, 200, &[], false);
     rig.body(1, &vec![0; 60_000], true);
-    assert!(rig.machine.room() > 0, "body data alone must not stop reading");
+    assert!(rig.machine.read_capacity() > 0, "body data alone must not stop reading");
     let pings = wire(Kind::Ping, 0, 0, &[0; 8]).repeat(1000);
     rig.feed(&pings);
-    assert_eq!(rig.machine.room(), 0);
+    assert_eq!(rig.machine.read_capacity(), 0);
     rig.frames();
-    assert!(rig.machine.room() > 0);
+    assert!(rig.machine.read_capacity() > 0);
 }
 
 #[test]

@@ -54,13 +54,13 @@ impl LegacyEntries {
         now: u64,
     ) -> bool {
         let entry = revocation.entry();
-        let has_room = gossip.directory(instance).is_none_or(|directory| {
+        let has_capacity = gossip.directory(instance).is_none_or(|directory| {
             let held = directory.reserved().filter_map(Revocation::read);
             directory.len() < ENTRIES_MAX
                 || directory.get(&entry) > 0
                 || held.filter(|one| u64::from(one.until) > now).count() < ENTRIES_MAX
         });
-        has_room && self.published.contains_key(&entry)
+        has_capacity && self.published.contains_key(&entry)
     }
 }
 

@@ -1,0 +1,51 @@
+//! The former names of renamed methods.
+
+use crate::protocols::tunnel::ClientHandshake;
+
+impl ClientHandshake {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `read_capacity`")]
+    pub fn room(&self) -> usize {
+        self.read_capacity()
+    }
+}
+
+impl crate::protocols::http1::client::Machine {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `read_capacity`")]
+    pub fn room(&self) -> usize {
+        self.read_capacity()
+    }
+}
+
+impl crate::protocols::http1::server::Machine {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `read_capacity`")]
+    pub fn room(&self) -> usize {
+        self.read_capacity()
+    }
+}
+
+impl crate::protocols::http2::client::Machine {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `read_capacity`")]
+    pub fn room(&self) -> usize {
+        self.read_capacity()
+    }
+}
+
+impl crate::protocols::http2::server::Machine {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `read_capacity`")]
+    pub fn room(&self) -> usize {
+        self.read_capacity()
+    }
+}
+
+impl<T: Copy> crate::protocols::tunnel::Machine<T> {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `read_capacity`")]
+    pub fn room(&self) -> usize {
+        self.read_capacity()
+    }
+}
