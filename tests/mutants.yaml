@@ -428,8 +428,8 @@
   killed-by: { tests: [agent::forward::finished_service_connection_is_closed_with_fin] }
 - name: date-header-is-duplicated
   file: core/src/protocols/http1/server/writing.rs
-  find: self.wall.filter(|_| !dated)
-  replace: self.wall.filter(|_| dated || !dated)
+  find: self.unix_time.filter(|_| !dated)
+  replace: self.unix_time.filter(|_| dated || !dated)
   killed-by: { tests: [server::headers::date_header_is_added, server::headers::node_responses_have_a_date] }
 
 # WebSocket

@@ -19,7 +19,7 @@ use pico_core::node::{
     TokenClaims, Verifier, Worker,
 };
 use pico_core::rpc::Identity;
-use pico_core::{Instant, Seed, Wall};
+use pico_core::{Instant, Seed, UnixTime};
 use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 use std::io::{self, ErrorKind, Read as _, Write as _};
@@ -173,7 +173,7 @@ struct SocketDriver<H: Host> {
     ids: ConnIds,
     /// The IDs of accepted connections that have not been released yet.
     accepted: Vec<ConnId>,
-    reported_time: Option<Wall>,
+    reported_time: Option<UnixTime>,
     is_done: bool,
 }
 
@@ -410,6 +410,6 @@ fn since_epoch() -> Duration {
     SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default()
 }
 
-fn current_time() -> Wall {
-    Wall::from_unix(since_epoch().as_secs())
+fn current_time() -> UnixTime {
+    UnixTime::from_unix(since_epoch().as_secs())
 }

@@ -111,7 +111,7 @@
 //!
 //! An [`Instant`] is a point on a monotonic clock whose origin the driver chooses. Each machine
 //! merges its timers into one deadline, and an early or repeated tick is harmless. Wall-clock time
-//! ([`Wall`]) is a separate input, used for timestamps such as the `Date` header and for the
+//! ([`UnixTime`]) is a separate input, used for timestamps such as the `Date` header and for the
 //! expiry of tokens and revocations.
 //!
 //! ## Randomness
@@ -342,7 +342,7 @@ pub use access::auth;
 pub use access::{endpoints, quotas};
 #[doc(hidden)]
 pub use basics::throttle;
-pub use basics::{id, limits, machine, outbox, reason, seed, time, timers, wall};
+pub use basics::{id, limits, machine, outbox, reason, seed, time, timers, unix_time};
 pub use cluster::gossip;
 pub use interface::{event, host, log_event};
 pub use protocols::{head, http1, http2, rpc, tunnel, ws};
@@ -356,7 +356,7 @@ pub use reason::Reason;
 pub use seed::{Dice, Seed};
 pub use time::{Instant, Monotonic};
 pub use timers::{Agenda, Timers};
-pub use wall::Wall;
+pub use unix_time::UnixTime;
 
 #[doc(hidden)]
-pub use compat::aliases::note;
+pub use compat::aliases::{Wall, note, wall};

@@ -21,7 +21,7 @@ use pico_core::node::{Message, NodeConfig, Worker};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::routing::{Change, Hosts, Peer, PeerHealth, Peers, Routes, Target, Upstream};
 use pico_core::rpc::Identity;
-use pico_core::{Instant, Seed, Wall};
+use pico_core::{Instant, Seed, UnixTime};
 use std::collections::HashMap;
 use std::fmt::Write as _;
 use std::hash::{BuildHasherDefault, DefaultHasher};
@@ -188,9 +188,9 @@ impl Setup {
             answer: answer(kind.down),
             answered: false,
         };
-        let wall = Wall::from_unix(1_800_000_000);
-        play.nodes.iter_mut().for_each(|node| node.queues.events.push_back(Input::Wall(wall)));
-        play.agent.queues.events.push_back(Input::Wall(wall));
+        let unix_time = UnixTime::from_unix(1_800_000_000);
+        play.nodes.iter_mut().for_each(|node| node.queues.events.push_back(Input::Wall(unix_time)));
+        play.agent.queues.events.push_back(Input::Wall(unix_time));
         let accepted = Input::Accepted { conn: client, port: Port::Proxy, peer: CLIENT };
         play.nodes[0].queues.events.push_back(accepted);
         play.join(End::Client, End::Node(0, client));

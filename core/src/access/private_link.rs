@@ -1,7 +1,7 @@
 //! The secrets of a private link (`spec/private-links.md`).
 
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use data_encoding::BASE32_DNSSEC;
 use subtle::ConstantTimeEq as _;
 
@@ -10,7 +10,7 @@ use subtle::ConstantTimeEq as _;
 pub struct PrivateLink {
     key: String,
     cookie: String,
-    expires: Wall,
+    expires: UnixTime,
 }
 
 impl PrivateLink {
@@ -18,7 +18,7 @@ impl PrivateLink {
     pub(crate) const PATH: &str = "/pico/v1/link";
 
     /// Creates a link from bytes that must come from a cryptographic random number generator.
-    pub fn new(random: &[u8; 32], expires: Wall) -> Self {
+    pub fn new(random: &[u8; 32], expires: UnixTime) -> Self {
         let (key, cookie) = random.split_at(16);
         Self { key: BASE32_DNSSEC.encode(key), cookie: BASE32_DNSSEC.encode(cookie), expires }
     }
@@ -29,12 +29,12 @@ impl PrivateLink {
     }
 
     /// Returns the first second in which the link admits nobody.
-    pub const fn expires(&self) -> Wall {
+    pub const fn expires(&self) -> UnixTime {
         self.expires
     }
 
     /// Returns the remaining lifetime, or `None` if the link has expired or the time is unknown.
-    pub(crate) fn seconds_left(&self, now: Option<Wall>) -> Option<u64> {
+    pub(crate) fn seconds_left(&self, now: Option<UnixTime>) -> Option<u64> {
         self.expires.as_unix().checked_sub(now?.as_unix()).filter(|left| *left > 0)
     }
 

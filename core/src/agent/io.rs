@@ -15,7 +15,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::event::Events;
 use crate::interface::host::{self, Action, Event, Fault, Interest, Wire};
 use crate::interface::log_event::LogEvent;
@@ -32,7 +32,7 @@ pub(super) struct Io {
     /// The inspector's loopback port, if there is an inspector.
     pub(super) inspector: Option<u16>,
     /// The latest wall-clock time from the driver, and when it arrived.
-    wall: Option<(Wall, Instant)>,
+    unix_time: Option<(UnixTime, Instant)>,
     ids: ConnIds,
     sockets: ConnMap<Socket>,
     /// Connections whose state machines may have pending actions.
@@ -148,7 +148,7 @@ impl Io {
             timers: Agenda::new(),
             events: Events::default(),
             inspector: None,
-            wall: None,
+            unix_time: None,
             ids: ConnIds::new(Side::Dialed),
             sockets: ConnMap::new(),
             dirty: VecDeque::new(),
@@ -160,14 +160,16 @@ impl Io {
         self.clock.now()
     }
 
-    pub(super) fn set_wall(&mut self, wall: Wall) {
-        self.wall = Some((wall, self.now()));
+    pub(super) fn set_unix_time(&mut self, unix_time: UnixTime) {
+        self.unix_time = Some((unix_time, self.now()));
     }
 
     /// Returns the wall-clock time, unless the driver has never sent it.
-    pub(super) fn wall(&self) -> Option<Wall> {
-        let (wall, at) = self.wall?;
-        Some(Wall::from_unix(wall.as_unix().saturating_add(self.now().since(at).as_secs())))
+    pub(super) fn unix_time(&self) -> Option<UnixTime> {
+        let (unix_time, at) = self.unix_time?;
+        Some(UnixTime::from_unix(
+            unix_time.as_unix().saturating_add(self.now().since(at).as_secs()),
+        ))
     }
 
     pub(super) fn log(&mut self, event: LogEvent) {

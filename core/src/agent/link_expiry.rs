@@ -6,7 +6,7 @@ use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use core::mem;
 
 /// The expiry of each listener's link.
@@ -15,7 +15,7 @@ pub(super) struct LinkExpiry(SortedMap<ListenerKey, Entry>);
 
 #[derive(Debug)]
 struct Entry {
-    expires: Wall,
+    expires: UnixTime,
     /// The result of the last check. It can revert, because the clock can be set back.
     has_expired: bool,
 }
@@ -36,7 +36,7 @@ impl LinkExpiry {
     /// Returns the listeners whose links have expired since the last call.
     pub(super) fn check(&mut self, io: &mut Io) -> Vec<ListenerKey> {
         let mut expired = Vec::new();
-        let Some(now) = io.wall() else { return expired };
+        let Some(now) = io.unix_time() else { return expired };
         for (key, entry) in self.0.iter_mut() {
             let left = entry.expires.as_unix().saturating_sub(now.as_unix());
             let had_expired = mem::replace(&mut entry.has_expired, left == 0);

@@ -452,8 +452,8 @@ impl Machine for Agent {
         match input {
             // An agent has no listening or UDP sockets.
             Input::Accepted { .. } | Input::Unlistened(_) | Input::Datagram { .. } => {}
-            Input::Wall(wall) => {
-                self.io.set_wall(wall);
+            Input::Wall(unix_time) => {
+                self.io.set_unix_time(unix_time);
                 self.expire_links();
             }
             // A connection that uses TLS or a proxy is not ready until `Input::Negotiated`.

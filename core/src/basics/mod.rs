@@ -22,5 +22,5 @@ pub(crate) mod stream_map;
 pub mod throttle;
 pub mod time;
 pub mod timers;
+pub mod unix_time;
 pub(crate) mod varint;
-pub mod wall;

@@ -20,7 +20,7 @@ impl<L> Input<L> {
             Self::Unlistened(port) => Input::Unlistened(port),
             Self::Resolved { ask, result } => Input::Resolved { ask, result },
             Self::Datagram { from, bytes } => Input::Datagram { from, bytes },
-            Self::Wall(wall) => Input::Wall(wall),
+            Self::Wall(unix_time) => Input::Wall(unix_time),
             Self::Letter(letter) => Input::Letter(convert(letter)?),
         })
     }

@@ -28,7 +28,7 @@
 //! iteration can ignore them.
 //!
 //! Some variants keep their names from the first release: `Letter` is a message between hosts,
-//! `LogEvent` is a log event, and `Wall` is the wall-clock time.
+//! `LogEvent` is a log event, and `UnixTime` is the wall-clock time.
 
 mod app;
 mod notice;
@@ -49,7 +49,7 @@ use crate::basics::id::{AskId, ConnId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::log_event::LogEvent;
 
 /// A state machine that owns connections and performs I/O through a driver.
@@ -278,7 +278,7 @@ pub enum Input<L> {
     },
     /// The current wall-clock time. The driver sends it before any other input, and then in the
     /// first event loop iteration of each second. Without it, the host adds no dates to its output.
-    Wall(Wall),
+    Wall(UnixTime),
     /// A message from another state machine in this process.
     Letter(L),
 }

@@ -26,7 +26,7 @@ use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server as http1;
 use crate::proxy::answer::{self, Reply};
@@ -43,7 +43,7 @@ pub(super) struct AdminConnection {
     answered: bool,
     ready: bool,
     state: State,
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
     closed: bool,
     admission: Admission,
     renderer: Renderer,
@@ -72,7 +72,7 @@ impl AdminConnection {
             answered: false,
             ready,
             state: State::Idle,
-            wall: None,
+            unix_time: None,
             closed: false,
             admission,
             renderer,
@@ -101,7 +101,7 @@ impl AdminConnection {
 
     fn begin(&mut self, request: http1::Request) {
         let mut intake = Box::new(Intake::new(Port::Admin, request));
-        let next = intake.start(&self.admission, self.wall);
+        let next = intake.start(&self.admission, self.unix_time);
         self.state = State::Intake(intake);
         self.perform(next);
     }
@@ -228,16 +228,16 @@ impl Connection for AdminConnection {
         self.closed
     }
 
-    fn wall(&mut self, now: Instant, wall: Wall) {
-        self.wall = Some(wall);
-        self.http.handle(now, http1::Input::Wall(wall));
+    fn set_unix_time(&mut self, now: Instant, unix_time: UnixTime) {
+        self.unix_time = Some(unix_time);
+        self.http.handle(now, http1::Input::Wall(unix_time));
     }
 
     fn decided(&mut self, now: Instant, decision: &Decision) {
         self.clock.advance(now);
         if !self.closed
             && let State::Intake(intake) = &mut self.state
-            && let Some(next) = intake.on_decision(now, decision, self.wall)
+            && let Some(next) = intake.on_decision(now, decision, self.unix_time)
         {
             self.perform(next);
             self.pump();

@@ -11,7 +11,7 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::host::{Event, Port};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::http1::server::Request;
@@ -89,7 +89,7 @@ pub(super) trait Connection {
     }
 
     /// Sets the wall-clock time, which is used for the `Date` header of responses.
-    fn wall(&mut self, _now: Instant, _wall: Wall) {}
+    fn set_unix_time(&mut self, _now: Instant, _unix_time: UnixTime) {}
 
     /// Delivers the routing result that [`Action::Begin`] requested, for the call with serial
     /// number `serial`. Returns `false` if the caller no longer waits for the call, which must then

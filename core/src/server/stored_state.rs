@@ -2,14 +2,14 @@
 
 use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::Record;
 
 /// The state that earlier runs of a node have stored. Clones share their records.
 #[derive(Clone, Debug)]
 pub struct StoredState {
     /// The current time, which determines what has expired since.
-    pub(super) now: Wall,
+    pub(super) now: UnixTime,
     pub(super) records: Arc<Vec<Record>>,
     pub(super) revocations: Vec<Revocation>,
 }
@@ -23,14 +23,14 @@ impl StoredState {
     /// Fails if the bytes are not a sequence of records. Do not start the node with an empty state
     /// instead: it would have lost the rules that protect its endpoints. The encoding has no
     /// checksum, so a driver that must detect all corruption adds its own.
-    pub fn decode(bytes: &[u8], now: Wall) -> Result<Self, DamagedState> {
+    pub fn decode(bytes: &[u8], now: UnixTime) -> Result<Self, DamagedState> {
         let records = Record::decode_all(bytes).map_err(|_| DamagedState)?;
         Ok(Self::new(now, records, Vec::new()))
     }
 
     /// Combines the records of a state directory with the entries of a revocations file.
     #[doc(hidden)]
-    pub fn new(now: Wall, records: Vec<Record>, revocations: Vec<Revocation>) -> Self {
+    pub fn new(now: UnixTime, records: Vec<Record>, revocations: Vec<Revocation>) -> Self {
         Self { now, records: Arc::new(records), revocations }
     }
 

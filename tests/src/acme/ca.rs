@@ -6,7 +6,7 @@ use super::crypto::{FakeCertificate, KEY_BYTES, digest};
 use super::limits::{Limit, Limits};
 use super::{DAY, HOUR, Quirk};
 use data_encoding::BASE64URL_NOPAD;
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::internal::acme::{Challenge, Request, Response};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -138,7 +138,7 @@ impl Ca {
             self.nonces.insert(nonce.clone());
             response.headers.push(("Replay-Nonce".into(), nonce));
         }
-        response.headers.push(("Date".into(), Wall::from_unix(now).to_string()));
+        response.headers.push(("Date".into(), UnixTime::from_unix(now).to_string()));
         if let Some(corrupt) = self.corruption.take() {
             corrupt(&mut response);
         }
@@ -360,7 +360,7 @@ impl Ca {
 
     fn check(&mut self, limit: Limit, key: &str, now: u64) -> Result<(), Refusal> {
         let Some(wait) = self.limits.wait(limit, key, now) else { return Ok(()) };
-        self.limits_hit.push(format!("{limit:?} for {key} on {}", Wall::from_unix(now)));
+        self.limits_hit.push(format!("{limit:?} for {key} on {}", UnixTime::from_unix(now)));
         Err(retry_after(problem(429, "rateLimited"), wait))
     }
 
@@ -444,7 +444,7 @@ fn registered_domain(name: &str) -> &str {
 
 /// Formats a time for RFC 3339.
 fn timestamp(time: u64) -> String {
-    let date = Wall::from_unix(time).to_string();
+    let date = UnixTime::from_unix(time).to_string();
     let month = "JanFebMarAprMayJunJulAugSepOctNovDec".find(&date[8..11]).unwrap_or(0) / 3 + 1;
     format!("{}-{month:02}-{}T{}Z", &date[12..16], &date[5..7], &date[17..25])
 }

@@ -8,7 +8,7 @@ use core::time::Duration;
 use pico_core::internal::acme::{
     Action, Challenge, ExternalAccount, Input, Manager, Method, Options, Request, Wanted,
 };
-use pico_core::{Dice, Instant, Machine as _, Seed, Wall};
+use pico_core::{Dice, Instant, Machine as _, Seed, UnixTime};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The wall-clock time at which a simulation starts.
@@ -140,7 +140,7 @@ impl Cluster {
         options.external_account = self.ca.policy.needs_binding.then_some(external);
         node.manager =
             Some(Manager::new(options, Box::new(FakeCrypto(seed.clone().roll())), &seed));
-        self.send(index, Input::Wall(Wall::from_unix(self.wall_of(index))));
+        self.send(index, Input::UnixTime(UnixTime::from_unix(self.unix_time_of(index))));
         self.send(index, Input::Wanted(self.wanted.clone()));
         for record in self.nodes[index].replica.changes(&mut 0) {
             self.send(index, Input::Record { key: record.key, value: record.value });
@@ -180,7 +180,7 @@ impl Cluster {
     /// Sets the error of a node's clock.
     pub fn set_clock(&mut self, index: usize, offset: i64) {
         self.nodes[index].clock_offset = offset;
-        self.send(index, Input::Wall(Wall::from_unix(self.wall_of(index))));
+        self.send(index, Input::UnixTime(UnixTime::from_unix(self.unix_time_of(index))));
     }
 
     /// Overwrites one of the first node's records.
@@ -230,7 +230,7 @@ impl Cluster {
     }
 
     /// Returns the correct time.
-    pub fn wall(&self) -> u64 {
+    pub fn unix_time(&self) -> u64 {
         START + (self.now - Instant::ZERO).as_secs()
     }
 
@@ -248,7 +248,9 @@ impl Cluster {
     pub fn serves(&self, name: &str) -> bool {
         let members = self.nodes.iter().filter(|node| node.has_joined);
         members.filter_map(|node| node.manager.as_ref()).all(|manager| {
-            manager.certificates().any(|it| it.name == name && it.not_after.as_unix() > self.wall())
+            manager
+                .certificates()
+                .any(|it| it.name == name && it.not_after.as_unix() > self.unix_time())
         })
     }
 
@@ -295,7 +297,7 @@ impl Cluster {
     }
 
     fn ask_ca(&mut self, request: &Request) -> pico_core::internal::acme::Response {
-        let wall = self.wall();
+        let unix_time = self.unix_time();
         let members: Vec<&Node> = self.nodes.iter().filter(|node| node.has_joined).collect();
         // A load balancer passes the CA's request to any member.
         let asked = members.get(self.rng.index(members.len()));
@@ -307,7 +309,7 @@ impl Cluster {
                 self.wanted.iter().filter(|it| it.name.trim_start_matches("*.") == domain);
             names.any(|it| it.fallback.unwrap_or(it.method) == Method::Dns01Command)
         };
-        self.ca.respond(wall, request, &mut |challenge| match challenge {
+        self.ca.respond(unix_time, request, &mut |challenge| match challenge {
             Challenge::Http { host, .. } => {
                 Some(is_answered(challenge) && !self.misdirected.contains(host))
             }
@@ -384,7 +386,7 @@ impl Cluster {
                 Action::Event(event) => {
                     self.log.push(format!(
                         "{} {}: {event:?}",
-                        Wall::from_unix(self.wall()),
+                        UnixTime::from_unix(self.unix_time()),
                         name(node)
                     ));
                 }
@@ -393,8 +395,8 @@ impl Cluster {
     }
 
     fn write(&mut self, node: usize, key: bytes::Bytes, value: Option<bytes::Bytes>) {
-        let (wall, run) = (self.wall_of(node), self.nodes[node].run);
-        self.nodes[node].replica.write(key.clone(), value.clone(), wall);
+        let (unix_time, run) = (self.unix_time_of(node), self.nodes[node].run);
+        self.nodes[node].replica.write(key.clone(), value.clone(), unix_time);
         self.schedule(
             Duration::ZERO,
             Event::Deliver { node, run, input: Input::Record { key, value } },
@@ -402,8 +404,8 @@ impl Cluster {
         self.schedule_soon(Event::Replicate(node));
     }
 
-    fn wall_of(&self, node: usize) -> u64 {
-        self.wall().saturating_add_signed(self.nodes[node].clock_offset)
+    fn unix_time_of(&self, node: usize) -> u64 {
+        self.unix_time().saturating_add_signed(self.nodes[node].clock_offset)
     }
 
     fn schedule_soon(&mut self, event: Event) {

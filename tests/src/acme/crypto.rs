@@ -3,7 +3,7 @@
 
 use pico_core::internal::acme::{Crypto, Leaf};
 use pico_core::seed::fnv1a;
-use pico_core::{Dice, Wall};
+use pico_core::{Dice, UnixTime};
 use serde::{Deserialize, Serialize};
 
 pub(super) const KEY_BYTES: usize = 8;
@@ -59,8 +59,8 @@ impl Crypto for FakeCrypto {
         }
         Ok(Leaf {
             names: vec![leaf.name],
-            not_before: Wall::from_unix(leaf.not_before),
-            not_after: Wall::from_unix(leaf.not_after),
+            not_before: UnixTime::from_unix(leaf.not_before),
+            not_after: UnixTime::from_unix(leaf.not_after),
             authority_key_id: Some(b"ca".into()),
             serial: leaf.serial.to_be_bytes().into(),
         })

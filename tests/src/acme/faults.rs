@@ -36,8 +36,8 @@ pub fn run_with_faults(seed: u64, days: u64) -> Cluster {
     cluster.ca.quirks.retain(|quirk| *quirk != Quirk::Deactivation || !policy.needs_binding);
     cluster.run(HOUR);
     cluster.loss = 2;
-    let end = cluster.wall() + days * DAY;
-    while cluster.wall() < end {
+    let end = cluster.unix_time() + days * DAY;
+    while cluster.unix_time() < end {
         let mut requests = cluster.rng.between(1, 12);
         let sender = cluster.run_until_request(DAY, |url| {
             let is_counted = !url.contains("directory") && !url.contains("renewal-info");
@@ -76,7 +76,7 @@ fn inject(cluster: &mut Cluster, node: usize, seed: u64) {
             cluster.isolate(node, false);
         }
         5 => {
-            cluster.ca.overloaded_until = cluster.wall() + duration;
+            cluster.ca.overloaded_until = cluster.unix_time() + duration;
             cluster.ca.nonces.clear();
             wait(cluster);
         }
@@ -100,7 +100,7 @@ fn inject(cluster: &mut Cluster, node: usize, seed: u64) {
         11 => {
             // Requested renewals count against the CA's limits, so the operator is sparing.
             let (name, _) = *cluster.rng.pick(&NAMES);
-            if cluster.ca.issued_for(name).iter().all(|it| it.at + 3 * DAY < cluster.wall()) {
+            if cluster.ca.issued_for(name).iter().all(|it| it.at + 3 * DAY < cluster.unix_time()) {
                 cluster.renew(node, name);
             }
         }

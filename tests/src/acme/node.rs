@@ -10,7 +10,7 @@ use pico_core::internal::certificates::{AcmeClient, Action};
 use pico_core::internal::challenges::DnsResponder;
 use pico_core::internal::server::ToNode;
 use pico_core::node::{DriverRequest, Message};
-use pico_core::{Machine as _, Wall};
+use pico_core::{Machine as _, UnixTime};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ pub struct AcmeDriver {
     /// The client.
     pub client: AcmeClient,
     /// The expiry of each certificate that the node serves.
-    pub installed: BTreeMap<String, Wall>,
+    pub installed: BTreeMap<String, UnixTime>,
     /// A name whose renewal the operator requests as soon as the node has its certificate.
     pub to_renew: Option<&'static str>,
     responder: DnsResponder,
@@ -94,8 +94,8 @@ impl App for AcmeDriver {
         let now = self.io.clock.now();
         if let host::Input::Letter(Message::Driver(DriverRequest::Acme(message))) = input {
             self.client.receive(now, message);
-        } else if let host::Input::Wall(wall) = input {
-            self.client.handle(now, Input::Wall(wall));
+        } else if let host::Input::Wall(unix_time) = input {
+            self.client.handle(now, Input::UnixTime(unix_time));
         } else if let host::Input::Unreachable { conn, fault } = input {
             self.conclude(conn, Err(format!("{fault:?}")));
         } else if let host::Input::Datagram { from, bytes } = input {

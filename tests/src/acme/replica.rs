@@ -19,8 +19,8 @@ pub(super) struct Replica {
 }
 
 impl Replica {
-    pub(super) fn write(&mut self, key: Bytes, value: Option<Bytes>, wall: u64) {
-        let version = self.get(&key).map_or(0, |old| old.version + 1).max(wall * 1_000);
+    pub(super) fn write(&mut self, key: Bytes, value: Option<Bytes>, unix_time: u64) {
+        let version = self.get(&key).map_or(0, |old| old.version + 1).max(unix_time * 1_000);
         self.merge(Record { version, key, value });
     }
 

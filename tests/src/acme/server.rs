@@ -22,7 +22,7 @@ pub struct CaServer {
     pub ca: Ca,
     nodes: Vec<IpAddr>,
     validations: Vec<Validation>,
-    wall: u64,
+    unix_time: u64,
     dice: Dice,
     io: Io<Self>,
 }
@@ -48,8 +48,8 @@ impl CaServer {
     pub fn new(nodes: Vec<IpAddr>, quirks: BTreeSet<Quirk>, dice: Dice) -> Self {
         let mut ca = Ca::default();
         ca.quirks = quirks;
-        let (validations, wall, io) = Default::default();
-        Self { ca, nodes, validations, wall, dice, io }
+        let (validations, unix_time, io) = Default::default();
+        Self { ca, nodes, validations, unix_time, dice, io }
     }
 
     fn respond(&mut self, conn: ConnId, (url, body): (String, Option<Vec<u8>>)) {
@@ -58,7 +58,7 @@ impl CaServer {
         let Self { ca, nodes, validations, dice, io, .. } = self;
         let delay =
             if ca.quirks.contains(&Quirk::SlowValidation) { SLOW_START } else { Duration::ZERO };
-        let response = ca.respond(self.wall, &request, &mut |challenge| {
+        let response = ca.respond(self.unix_time, &request, &mut |challenge| {
             if let Some(known) = validations.iter().find(|it| it.challenge == *challenge) {
                 return known.result;
             }
@@ -126,8 +126,8 @@ impl App for CaServer {
     }
 
     fn react(&mut self, input: Input<()>) {
-        if let Input::Wall(wall) = input {
-            self.wall = wall.as_unix();
+        if let Input::Wall(unix_time) = input {
+            self.unix_time = unix_time.as_unix();
         } else if let Input::Accepted { conn, .. } = input {
             self.io.accept(conn, Raw::default(), (None, Vec::new()));
             self.io.timers.set(Timer::Close(conn), self.io.clock.now() + CONNECTION_TIMEOUT);

@@ -155,7 +155,7 @@ fn check_problems(run: &Run, body: &Value, online: &BTreeSet<&str>) -> Result<()
         problems.flat_map(|it| list(&it["affected"])).map(|it| text(&it["name"])).collect()
     };
     let nodes = gossipers::running(run);
-    let clocks = || nodes.iter().map(|node| run.world.wall(node.process).as_unix());
+    let clocks = || nodes.iter().map(|node| run.world.unix_time(node.process).as_unix());
     let spread = clocks().max().unwrap_or(0) - clocks().min().unwrap_or(0);
     // Clocks agree within 5 s on either side of the median, and a reading can be 3 s off.
     if !(3..=13).contains(&spread) {

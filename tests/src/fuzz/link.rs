@@ -2,7 +2,7 @@
 
 use crate::choices::Choices;
 use http::Method;
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::head::{Fields, RequestHead, valid_target, valid_value};
 use pico_core::internal::agent::PrivateLink;
 use pico_core::internal::link::{Presented, strip_response, take_secrets};
@@ -11,7 +11,7 @@ use pico_core::internal::link::{Presented, strip_response, take_secrets};
 pub(super) fn request(data: &[u8]) {
     let mut choices = Choices::new(data);
     // Both secrets of this link are zeros, so that the fuzzer can also guess them.
-    let link = PrivateLink::new(&[0; 32], Wall::from_unix(1));
+    let link = PrivateLink::new(&[0; 32], UnixTime::from_unix(1));
     let mut fields = Fields::new();
     for _ in 0..choices.below(4) {
         let name = *choices.pick(&["Cookie", "cookie", "Set-Cookie", "X-Forwarded-Proto"]);

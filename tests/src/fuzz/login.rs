@@ -11,7 +11,7 @@ use pico_core::id::{ConnIds, Side, WorkerId};
 use pico_core::internal::server::ToNode;
 use pico_core::node::{DriverRequest, Message, NodeConfig, Worker};
 use pico_core::routing::Hosts;
-use pico_core::{Instant, Machine as _, Seed, Wall};
+use pico_core::{Instant, Machine as _, Seed, UnixTime};
 use std::sync::Arc;
 
 /// Checks that only a real session admits a request, that services get no cookie of the login, and
@@ -66,7 +66,7 @@ impl Node {
         config.public_url = login::public_url();
         config.login = Some(Arc::new(login::settings()));
         let mut worker = Worker::new(Instant::ZERO, WorkerId(0), &config, &Seed::from_u64(1));
-        worker.handle(Instant::ZERO, Input::Wall(Wall::from_unix(1_000)));
+        worker.handle(Instant::ZERO, Input::Wall(UnixTime::from_unix(1_000)));
         Self { worker, ids: ConnIds::new(Side::Accepted) }
     }
 

@@ -12,7 +12,7 @@ use pico_core::internal::revocations;
 use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
 use pico_core::node::{ControlPlane, Message, NodeConfig, PortRange, Worker};
-use pico_core::{Instant, Machine as _, Seed, Wall};
+use pico_core::{Instant, Machine as _, Seed, UnixTime};
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::Duration;
@@ -50,8 +50,8 @@ impl Api {
         let seed = Seed::from_u64(1);
         let mut node = ControlPlane::new(NOW, &config, &seed);
         let mut worker = Worker::new(NOW, WorkerId(0), &config, &seed);
-        node.handle(NOW, Input::Wall(Wall::from_unix(UNIX)));
-        worker.handle(NOW, Input::Wall(Wall::from_unix(UNIX)));
+        node.handle(NOW, Input::Wall(UnixTime::from_unix(UNIX)));
+        worker.handle(NOW, Input::Wall(UnixTime::from_unix(UNIX)));
         Self { node, worker, ids: ConnIds::new(Side::Accepted) }
     }
 

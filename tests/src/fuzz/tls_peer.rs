@@ -6,7 +6,7 @@ use crate::choices::Choices;
 use crate::tls::surround;
 use bytes::{Buf as _, BytesMut};
 use pico_core::log_event::HandshakeError;
-use pico_core::{Outbox, Wall};
+use pico_core::{Outbox, UnixTime};
 use pico_io::transport::wire::{Event, Session as _, Tls};
 
 /// The observed result of a TLS session: the data that it delivered, and whether and why it ended.
@@ -29,7 +29,7 @@ pub(super) fn receive(data: &[u8]) {
     let cuts = [choices.between(1, 64), usize::MAX];
     let rest = choices.bytes(60_000);
     let [one, other] = cuts.map(|cut| {
-        surround(7, Wall::from_unix(1));
+        surround(7, UnixTime::from_unix(1));
         let [mut dialler, mut acceptor] = tls_ends();
         for _ in 0..steps {
             pass(&mut dialler, &mut acceptor);

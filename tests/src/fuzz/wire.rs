@@ -7,7 +7,7 @@ use bytes::{Buf as _, BytesMut};
 use pico_core::gossip::{Key, Ring};
 use pico_core::host::{self, Port};
 use pico_core::log_event::HandshakeError;
-use pico_core::{Outbox, Seed, Wall};
+use pico_core::{Outbox, Seed, UnixTime};
 use pico_io::transport::wire::{Event, Session, Tls, Wire, Wires};
 
 /// One end of the encrypted connection.
@@ -56,7 +56,7 @@ pub(super) fn play(data: &[u8]) {
 /// Runs a script decoded from `data` on a TLS connection with a valid certificate.
 pub(super) fn play_tls(data: &[u8]) {
     let mut choices = Choices::new(data);
-    surround(choices.byte().into(), Wall::from_unix(1));
+    surround(choices.byte().into(), UnixTime::from_unix(1));
     let mut ends = tls_ends().map(End::of);
     let altered = run_script(&mut choices, &mut ends);
     check_ends(&ends, altered, true);
@@ -70,7 +70,7 @@ pub(super) fn play_tls(data: &[u8]) {
 
 /// Creates a TLS client session and a matching server session.
 pub(super) fn tls_ends() -> [Tls; 2] {
-    let term = Term { from: Wall::from_unix(0), until: Wall::from_unix(2) };
+    let term = Term { from: UnixTime::from_unix(0), until: UnixTime::from_unix(2) };
     let dialler = Tls::dial(tls::client(), tls::name());
     [dialler, Tls::accept(tls::server(term))]
         .map(|end| end.expect("the test TLS configuration is valid"))

@@ -1,6 +1,6 @@
 //! Simulated clocks: a monotonic clock with offset and drift, and a wall clock.
 
-use pico_core::{Instant, Wall};
+use pico_core::{Instant, UnixTime};
 
 /// The monotonic clock of one process, with nanosecond resolution.
 #[derive(Clone, Copy, Debug)]
@@ -59,10 +59,10 @@ impl WallClock {
     }
 
     /// Returns the host's wall-clock time. The true time starts on January 1, 2027.
-    pub(super) fn read(&self, now: Instant) -> Wall {
+    pub(super) fn read(&self, now: Instant) -> UnixTime {
         let wrong = self.0.iter().filter(|wrong| (wrong.from..wrong.to).contains(&now));
         let ahead = wrong.map(|wrong| wrong.ahead).sum();
-        Wall::from_unix(
+        UnixTime::from_unix(
             (START_UNIX_SECS + now.as_nanos() / 1_000_000_000).saturating_add_signed(ahead),
         )
     }

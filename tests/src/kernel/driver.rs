@@ -14,7 +14,7 @@ use core::fmt::Debug;
 use core::net::SocketAddr;
 use pico_core::host::{Address, Fault, Host, Input, Notice, Port};
 use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side};
-use pico_core::{Instant, Outbox, Wall, settle};
+use pico_core::{Instant, Outbox, UnixTime, settle};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler::{BURST, Scheduler, Slot};
 use pico_io::transport::wire::{Channel, Origin, PendingHandshakes, Wires};
@@ -57,7 +57,7 @@ pub(super) struct Sockets<L> {
     datagram_bytes: usize,
     pub(super) done: bool,
     /// The wall-clock time last reported to the state machine.
-    pub(super) wall: Option<Wall>,
+    pub(super) unix_time: Option<UnixTime>,
     /// The transport configuration (plain, TLS or cluster encryption) for new connections.
     pub(super) wires: Wires,
     /// The RNG for TLS, if this driver uses TLS.
@@ -160,7 +160,7 @@ impl<H: Host> Driver<H> {
             datagrams: VecDeque::new(),
             datagram_bytes: 0,
             done: false,
-            wall: None,
+            unix_time: None,
             wires: Wires::plain(),
             tls: None,
             handshakes: PendingHandshakes::default(),

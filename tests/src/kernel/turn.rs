@@ -69,9 +69,9 @@ where
     H::Letter: Debug + 'static,
 {
     fn next(&mut self, host: &H) -> Option<Input<H::Letter>> {
-        let wall = self.sockets.wall_clock.read(self.now);
-        if self.sockets.wall.replace(wall) != Some(wall) {
-            return Some(Input::Wall(wall));
+        let unix_time = self.sockets.wall_clock.read(self.now);
+        if self.sockets.unix_time.replace(unix_time) != Some(unix_time) {
+            return Some(Input::Wall(unix_time));
         }
         let (input, cause) = if self.sockets.scheduler.is_some() {
             self.next_scheduled(host)

@@ -82,9 +82,9 @@ pub(super) fn input<L: Debug + 'static>(hash: &mut Hash, input: &Input<L>) {
             address(hash, from);
             hash.bytes(bytes);
         }
-        Input::Wall(wall) => {
+        Input::Wall(unix_time) => {
             hash.number(12);
-            hash.number(wall.as_unix());
+            hash.number(unix_time.as_unix());
         }
         Input::Negotiated { conn, .. } => add(hash, 13, conn),
         Input::Truncated { conn } => add(hash, 14, conn),

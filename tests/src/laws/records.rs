@@ -9,7 +9,7 @@ use pico_core::internal::records::{
     Action, Input, Kind, Machine, Options, PULLS_MAX, Page, Record, Request, Summary,
 };
 use pico_core::node::RecordBatch;
-use pico_core::{Instant, Outbox, Wall};
+use pico_core::{Instant, Outbox, UnixTime};
 use std::collections::BTreeMap;
 
 /// The simulated environment of the records under test.
@@ -32,7 +32,7 @@ pub enum Step {
     /// This node writes the record's value, or deletes its key.
     Write(Record),
     /// The wall clock is set.
-    Wall(Wall),
+    Wall(UnixTime),
     /// A peer advertises a summary, or goes away (`None`).
     Peer(InstanceId, Option<Summary>),
     /// The selected request gets a page with this `through` and `last`.
@@ -49,13 +49,13 @@ fn draw_record(choices: &mut Choices) -> Record {
         kind: *choices.pick(&kinds()),
         key: [choices.byte() % 16].into(),
         version: u64::from(choices.byte() % 4) * 1_000,
-        expires: draw_wall(choices),
+        expires: draw_unix_time(choices),
         value: (!choices.chance(1, 4)).then(|| vec![choices.byte(); choices.size(600)].into()),
     }
 }
 
-fn draw_wall(choices: &mut Choices) -> Wall {
-    Wall::from_unix(u64::from(choices.byte() % 8))
+fn draw_unix_time(choices: &mut Choices) -> UnixTime {
+    UnixTime::from_unix(u64::from(choices.byte() % 8))
 }
 
 fn kinds() -> [Kind; 3] {
@@ -103,7 +103,7 @@ impl Subject for Records {
         let small = |choices: &mut Choices| u64::from(choices.byte() % 8);
         match choices.below(12) {
             0 | 1 => Step::Write(draw_record(choices)),
-            2 => Step::Wall(draw_wall(choices)),
+            2 => Step::Wall(draw_unix_time(choices)),
             3..=5 => {
                 let summary = Summary { sequence: small(choices), digest: small(choices) };
                 Step::Peer(InstanceId(2 + which as u64), (!choices.chance(1, 6)).then_some(summary))
@@ -129,7 +129,7 @@ impl Subject for Records {
                 assert_eq!(machine.get(*kind, key), None);
                 Some(Input::PeerGone(ME))
             }
-            Step::Wall(wall) => Some(Input::Wall(*wall)),
+            Step::Wall(unix_time) => Some(Input::UnixTime(*unix_time)),
             Step::Peer(peer, Some(summary)) => Some(Input::Advertised(*peer, *summary)),
             Step::Peer(peer, None) => Some(Input::PeerGone(*peer)),
             Step::Page(which, through, last, records) => self.respond(*which, |from| {

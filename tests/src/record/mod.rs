@@ -13,7 +13,7 @@ pub use view::{Names, Normalize, seen};
 use core::fmt::Debug;
 use pico_core::host::{Action, Host, Input};
 use pico_core::id::ConnId;
-use pico_core::{Instant, Machine, Outbox, Wall};
+use pico_core::{Instant, Machine, Outbox, UnixTime};
 use std::sync::mpsc::Sender;
 
 /// One recorded interaction between a driver and a state machine.
@@ -57,9 +57,9 @@ where
     type Action = Action<H::Letter>;
 
     fn handle(&mut self, now: Instant, mut input: Self::Input) {
-        if let Input::Wall(wall) = &mut input {
+        if let Input::Wall(unix_time) = &mut input {
             // Normalize the wall clock, so that recordings made at different times are comparable.
-            *wall = Wall::from_unix(0);
+            *unix_time = UnixTime::from_unix(0);
         }
         if let Input::Sent { conn, count } = input {
             self.record(Step::Wrote(conn, front(self.machine.outbox(conn), count)));
@@ -170,7 +170,7 @@ fn copy_of_input<L: Clone>(input: &Input<L>) -> Input<L> {
         Input::Unlistened(port) => Input::Unlistened(*port),
         Input::Resolved { ask, result } => Input::Resolved { ask: *ask, result: result.clone() },
         Input::Datagram { from, bytes } => Input::Datagram { from: *from, bytes: bytes.clone() },
-        Input::Wall(wall) => Input::Wall(*wall),
+        Input::Wall(unix_time) => Input::Wall(*unix_time),
         Input::Letter(letter) => Input::Letter(letter.clone()),
     }
 }

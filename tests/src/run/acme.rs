@@ -44,7 +44,7 @@ impl Run {
             dns: Some(Method::Dns01),
             name_server: None,
         };
-        let clocks = (self.world.local(process), self.world.wall(process));
+        let clocks = (self.world.local(process), self.world.unix_time(process));
         let node = self.world.host::<ControlPlane>(machines[0]);
         let client = AcmeClient::new(clocks, manager, names, vec!["proxy".into()], node);
         let location = Location { process, address: Recipient::Acme.address() };

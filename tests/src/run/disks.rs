@@ -114,7 +114,7 @@ impl Run {
             result: None,
         });
         self.disks.insert(member, (disk, writer));
-        Some(StoredState::new(self.world.wall(process), records, Vec::new()))
+        Some(StoredState::new(self.world.unix_time(process), records, Vec::new()))
     }
 
     /// Returns the disk of a node's host, if it has one.

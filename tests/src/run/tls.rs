@@ -5,7 +5,7 @@ use super::boot::PORTS;
 use crate::case::Member;
 use crate::kernel::{MachineId, START_UNIX_SECS};
 use crate::tls::{self, Term};
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::host::Wire;
 use pico_io::transport::tls::{Profile, TlsPort};
 use pico_io::transport::wire::DialProfile;
@@ -49,7 +49,7 @@ impl Run {
     /// Returns the validity period of a certificate issued now.
     fn term(&self) -> Term {
         let now = START_UNIX_SECS + self.world.now().as_nanos() / 1_000_000_000;
-        let [from, until] = [now - DAY, now + 90 * DAY].map(Wall::from_unix);
+        let [from, until] = [now - DAY, now + 90 * DAY].map(UnixTime::from_unix);
         Term { from, until }
     }
 }

@@ -2,7 +2,6 @@
 
 use super::{absorb, digest};
 use crate::hash::Hash;
-use pico_core::Wall;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::KeyProvider;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
@@ -14,9 +13,9 @@ use std::sync::Arc;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Term {
     /// The start of the period (inclusive).
-    pub from: Wall,
+    pub from: pico_core::UnixTime,
     /// The end of the period (exclusive).
-    pub until: Wall,
+    pub until: pico_core::UnixTime,
 }
 
 /// An encoded fake certificate, which also serves as its own signing key.

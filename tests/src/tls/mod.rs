@@ -13,7 +13,6 @@ pub use certificate::Term;
 use crate::hash::Hash;
 use core::cell::Cell;
 use core::time::Duration;
-use pico_core::Wall;
 use rustls::crypto::{CryptoProvider, GetRandomFailed, SecureRandom, WebPkiSupportedAlgorithms};
 use rustls::pki_types::{ServerName, UnixTime};
 use rustls::sign::SingleCertAndKey;
@@ -29,7 +28,7 @@ thread_local! {
 }
 
 /// Sets the RNG seed and wall-clock time that rustls uses on this thread.
-pub fn surround(seed: u64, now: Wall) {
+pub fn surround(seed: u64, now: pico_core::UnixTime) {
     ENVIRONMENT.set((seed, now.as_unix()));
 }
 

@@ -14,7 +14,7 @@ use pico_core::internal::capture::CaptureOptions;
 use pico_core::internal::login::AllowList;
 use pico_core::log_event::LogEvent;
 use pico_core::rpc::{self, StreamEvent};
-use pico_core::{Reason, Wall};
+use pico_core::{Reason, UnixTime};
 use pico_sim::laws::passwords::{basic, rule};
 use pico_tests::inspector::Inspector;
 use serde_json::Value;
@@ -60,7 +60,7 @@ fn private() -> Options {
     let mut random = [0; 32];
     random[16..].fill(0xff);
     options(Some(Authentication::Link(
-        PrivateLink::new(&random, Wall::from_unix(START + LIFETIME)).into(),
+        PrivateLink::new(&random, UnixTime::from_unix(START + LIFETIME)).into(),
     )))
 }
 
@@ -77,7 +77,7 @@ fn with_password() -> Options {
 impl Site {
     fn start(options: Options) -> Self {
         let mut rig = Rig::new(options);
-        rig.input(Input::Wall(Wall::from_unix(START)));
+        rig.input(Input::Wall(UnixTime::from_unix(START)));
         let conn = rig.dialed(SERVER);
         rig.connect(conn);
         let mut node = Node::accept_with(&mut rig, conn, 0, &[("x-pico-login", "1")]);
@@ -326,14 +326,14 @@ fn expiry_closes_websockets_also_after_sleep() {
         site.rig.pass([&mut site.node], LIFETIME - 1);
         assert!(!site.has_closed(socket));
         if has_slept {
-            site.rig.input(Input::Wall(Wall::from_unix(START + LIFETIME)));
+            site.rig.input(Input::Wall(UnixTime::from_unix(START + LIFETIME)));
         } else {
             site.rig.pass([&mut site.node], 1);
         }
         assert!(site.has_closed(socket));
         assert_eq!(site.status("GET", &[COOKIE]), 403);
         assert_eq!(site.ask("GET", LINK, &[]).head.status, 403);
-        site.rig.input(Input::Wall(Wall::from_unix(START + LIFETIME + 1)));
+        site.rig.input(Input::Wall(UnixTime::from_unix(START + LIFETIME + 1)));
         let events = site.events();
         assert_eq!(events.iter().filter(|it| matches!(it, Event::LinkExpired { .. })).count(), 1);
     }

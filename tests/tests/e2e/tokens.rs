@@ -408,7 +408,7 @@ pub(crate) fn sign(claims: &Value) -> String {
 }
 
 pub(crate) fn now() -> u64 {
-    Clock::wall().as_unix()
+    Clock::unix_time().as_unix()
 }
 
 /// Returns a future timestamp with fractional seconds, as some JWT libraries write it.

@@ -100,7 +100,7 @@ pub(crate) fn token(endpoint: &str, lifetime_s: u64) -> String {
     let claims = serde_json::json!({
         "aud": ["pico-upstream", "pico-proxy"],
         "endpoints": [endpoint],
-        "exp": Clock::wall().as_unix() + lifetime_s,
+        "exp": Clock::unix_time().as_unix() + lifetime_s,
     });
     let key = EncodingKey::from_secret(&[0; 32]).unwrap();
     encode(&Header::new(Algorithm::HS256), &claims, &key).unwrap()

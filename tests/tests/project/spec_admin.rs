@@ -11,7 +11,7 @@ use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::log_event::TlsError;
 use pico_core::node::Message;
 use pico_core::server::Settings;
-use pico_core::{Machine as _, Wall};
+use pico_core::{Machine as _, UnixTime};
 use pico_sim::scrape::{self, Family};
 use pico_sim::table;
 use serde_json::{Map, Value, json};
@@ -307,9 +307,9 @@ fn management_requests_and_responses_match_the_openapi_schemas() {
         .with_details()
         .reconfigured(|node| node.management = true);
     rig.grant = Some(Grant { lasts: std::time::Duration::from_hours(1), ..Grant::default() });
-    let wall = Wall::from_unix(1_800_000_000);
-    rig.node.handle(rig.now, host::Input::Wall(wall));
-    rig.input(0, host::Input::Wall(wall));
+    let unix_time = UnixTime::from_unix(1_800_000_000);
+    rig.node.handle(rig.now, host::Input::Wall(unix_time));
+    rig.input(0, host::Input::Wall(unix_time));
     let mut described = description();
     close(&mut described);
     let check = |message: &Value, json: &str| {

@@ -11,7 +11,7 @@ use pico_core::internal::admin::{Caller, Request};
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::node::Message;
 use pico_core::server::Settings;
-use pico_core::{Limits, Wall};
+use pico_core::{Limits, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ fn rig(tokens: &[Port]) -> Rig {
     let settings =
         Settings { tokens: tokens.into(), ..crate::server::cluster_queries::settings(0) };
     let mut rig = Rig::with(1, settings);
-    rig.input(0, Input::Wall(Wall::from_unix(1_000)));
+    rig.input(0, Input::Wall(UnixTime::from_unix(1_000)));
     rig.deaf.insert(1);
     rig.grant =
         Some(Grant { name: "ann".into(), lasts: Duration::from_hours(1), ..Grant::default() });

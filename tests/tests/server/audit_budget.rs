@@ -2,7 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::id::InstanceId;
 use pico_core::internal::api::management::Change;
 use pico_core::internal::records::{Kind, Machine, Options};
@@ -15,7 +15,7 @@ fn kept<'a>(entries: impl Iterator<Item = (usize, (&'a str, String))>) -> Vec<us
     for (position, (role, tenant)) in entries {
         let value = serde_json::to_vec(&Change { role: role.into(), ..Change::default() }).unwrap();
         let key = format!("{position:04}/{tenant}");
-        records.put(Kind::AUDIT, key.as_bytes(), &value, Wall::from_unix(0)).unwrap();
+        records.put(Kind::AUDIT, key.as_bytes(), &value, UnixTime::from_unix(0)).unwrap();
     }
     records.iter(Kind::AUDIT).map(|it| it.key_text().get(..4).unwrap().parse().unwrap()).collect()
 }

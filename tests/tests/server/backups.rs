@@ -5,7 +5,7 @@
 use crate::server::kit::Rig;
 use crate::server::management_kit::{UNIX, backup, call, node, ok, restore, send, set_clock};
 use crate::server::usage::{cluster, deliver, serve_on};
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::host::Address;
 use pico_core::internal::records::{Kind, NEVER, Record, VALUE_MAX};
 use pico_core::internal::server::ToNode;
@@ -93,7 +93,7 @@ fn bookkeeping_of_a_new_server_does_not_count_as_a_later_change() {
     let [mut old, mut new] = [0_u8, 1].map(|number| {
         let mut rig = node(number.into());
         let (key, value) = (b"budget/ca"[..].into(), Some([number].into()));
-        let (version, expires) = (number.into(), Wall::from_unix(UNIX + 9));
+        let (version, expires) = (number.into(), UnixTime::from_unix(UNIX + 9));
         store(&mut rig, vec![Record { kind: Kind::ACME, key, version, expires, value }]);
         rig
     });

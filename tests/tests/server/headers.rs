@@ -3,16 +3,16 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::{Agent, Rig};
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::host::{Input, Port};
 use pico_core::server::Settings;
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
 /// Sets the wall-clock time of every worker, in Unix seconds.
-fn wall(rig: &mut Rig, seconds: u64) {
+fn unix_time(rig: &mut Rig, seconds: u64) {
     for worker in 0..rig.workers.len() {
-        rig.input(worker, Input::Wall(Wall::from_unix(seconds)));
+        rig.input(worker, Input::Wall(UnixTime::from_unix(seconds)));
     }
 }
 
@@ -38,9 +38,9 @@ fn date_header_is_added_only_to_final_responses_without_one() {
             client.0,
             "no Date header until the wall clock is set"
         );
-        wall(&mut rig, 784_111_777);
+        unix_time(&mut rig, 784_111_777);
         assert_eq!(dates(&mut rig, &[]), ["Date: Sun, 06 Nov 1994 08:49:37 GMT"]);
-        wall(&mut rig, 784_111_700);
+        unix_time(&mut rig, 784_111_700);
         assert_eq!(dates(&mut rig, &[]), ["Date: Sun, 06 Nov 1994 08:48:20 GMT"]);
         for told in ["date: yesterday", "DATE: ", "Date: Mon, 23 Nov 2026 10:00:00 GMT"] {
             let field = told.split_once(": ").unwrap();
@@ -58,7 +58,7 @@ fn date_header_is_added_only_to_final_responses_without_one() {
 #[test]
 fn node_responses_have_a_date_header_on_proxy_upstream_and_admin_ports() {
     let mut rig = Rig::new(1);
-    wall(&mut rig, 0);
+    unix_time(&mut rig, 0);
     let dated = "\r\nDate: Thu, 01 Jan 1970 00:00:00 GMT\r\n";
     for (port, request) in [
         (Port::Proxy, "GET / HTTP/1.1\r\nHost: nobody.x\r\n\r\n"),
@@ -73,7 +73,7 @@ fn node_responses_have_a_date_header_on_proxy_upstream_and_admin_ports() {
     }
     let late = rig.accept(0, Port::Proxy);
     rig.receive(late, b"GET");
-    wall(&mut rig, 20);
+    unix_time(&mut rig, 20);
     rig.pass(pico_core::Limits::default().head_timeout);
     let text = rig.text(late);
     assert!(text.starts_with("HTTP/1.1 408 ") && text.contains("00:00:20 GMT"), "{text}");

@@ -7,7 +7,7 @@ use crate::server::kit::{At, Rig};
 use pico_core::auth::Grant;
 use pico_core::host::{Input, Port};
 use pico_core::server::Settings;
-use pico_core::{Machine as _, Wall};
+use pico_core::{Machine as _, UnixTime};
 use serde_json::Value;
 use std::time::Duration;
 
@@ -29,8 +29,9 @@ pub(crate) fn managed(rig: Rig) -> Rig {
 }
 
 pub(crate) fn set_clock(rig: &mut Rig, unix: u64) {
-    rig.node.handle(rig.now, Input::Wall(Wall::from_unix(unix)));
-    (0..rig.workers.len()).for_each(|worker| rig.input(worker, Input::Wall(Wall::from_unix(unix))));
+    rig.node.handle(rig.now, Input::Wall(UnixTime::from_unix(unix)));
+    (0..rig.workers.len())
+        .for_each(|worker| rig.input(worker, Input::Wall(UnixTime::from_unix(unix))));
 }
 
 /// Sends a request such as `PUT /tenants/acme`. Each of the `headers` ends with CRLF.

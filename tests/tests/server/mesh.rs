@@ -10,7 +10,7 @@ use pico_core::gossip::wire::{Envelope, Message};
 use pico_core::host::{Fault, Input, Port};
 use pico_core::node::NodeConfig;
 use pico_core::server::Settings;
-use pico_core::{Instant, Machine as _, Wall};
+use pico_core::{Instant, Machine as _, UnixTime};
 use serde_json::Value;
 use std::collections::VecDeque;
 use std::net::SocketAddr;
@@ -71,9 +71,9 @@ impl Mesh {
         for _ in 0..seconds * 50 {
             let (now, unix) = (self.nodes[0].now + Duration::from_millis(20), self.unix());
             for ((rig, ahead), node) in self.nodes.iter_mut().zip(&self.clocks).zip(0..) {
-                let wall = Wall::from_unix((unix + ahead).cast_unsigned());
-                rig.node.handle(now, Input::Wall(wall));
-                rig.input(0, Input::Wall(wall));
+                let unix_time = UnixTime::from_unix((unix + ahead).cast_unsigned());
+                rig.node.handle(now, Input::Wall(unix_time));
+                rig.input(0, Input::Wall(unix_time));
                 rig.tick(now);
                 fail_dials(rig, self.fault);
                 for (to, bytes) in rig.datagrams.drain(..) {

@@ -7,7 +7,7 @@ use pico_core::internal::records::{
     VALUE_MAX, WriteError,
 };
 use pico_core::node::RecordBatch;
-use pico_core::{Dice, Instant, Machine as _, Seed, Wall};
+use pico_core::{Dice, Instant, Machine as _, Seed, UnixTime};
 use pico_sim::table;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -91,8 +91,8 @@ impl Net {
         }
     }
 
-    fn set_wall(&mut self, node: usize, seconds: u64) {
-        self.nodes[node].handle(self.now, Input::Wall(Wall::from_unix(seconds)));
+    fn set_unix_time(&mut self, node: usize, seconds: u64) {
+        self.nodes[node].handle(self.now, Input::UnixTime(UnixTime::from_unix(seconds)));
     }
 
     fn records(&self, node: usize) -> Vec<Record> {
@@ -137,13 +137,13 @@ fn nodes_converge_on_the_winning_versions_despite_failures_and_clock_skew() {
         for _ in 0..150 {
             let (node, other) = (below(&mut rng, count), below(&mut rng, count));
             let (kind, key) = ([KIND, OTHER][other % 2], rng.below(6).to_be_bytes());
-            let expires = Wall::from_unix(rng.below(5));
+            let expires = UnixTime::from_unix(rng.below(5));
             // Some values are so large that a transfer takes several pages.
             let value = vec![rng.word().to_be_bytes()[0]; [1, 1, 1, VALUE_MAX][below(&mut rng, 4)]];
             match rng.below(10) {
                 0 | 1 => _ = net.nodes[node].put(kind, &key, &value, expires).unwrap(),
                 2 => _ = net.nodes[node].delete(kind, &key).unwrap(),
-                3 => net.set_wall(node, rng.below(4)),
+                3 => net.set_unix_time(node, rng.below(4)),
                 4..=6 => net.deliver_summary(other, node),
                 7 | 8 => net.deliver_request(rng.below(3) > 0),
                 _ => net.now = net.now + Duration::from_millis(rng.below(500)),
@@ -185,7 +185,7 @@ fn sync_transfers_each_of_100_000_records_once_and_then_only_changes() {
 #[test]
 fn write_overrides_a_record_from_a_faster_clock_but_import_does_not() {
     let mut net = Net::new(2, |_| ());
-    net.set_wall(0, 1_000);
+    net.set_unix_time(0, 1_000);
     net.nodes[0].put(KIND, b"a", b"first", NEVER).unwrap();
     net.settle(MINUTE);
     net.nodes[1].delete(KIND, b"a").unwrap();
@@ -197,16 +197,16 @@ fn write_overrides_a_record_from_a_faster_clock_but_import_does_not() {
 #[test]
 fn full_record_kind_rejects_writes_until_expiry_without_affecting_other_kinds() {
     let mut net = Net::new(1, |options| options.kind_bytes = 600);
-    let soon = Wall::from_unix(10);
+    let soon = UnixTime::from_unix(10);
     net.nodes[0].put(KIND, b"a", b"", soon).unwrap();
     net.nodes[0].put(KIND, b"b", b"", NEVER).unwrap();
     assert_eq!(net.nodes[0].put(KIND, b"c", b"", NEVER), Err(WriteError::Full));
     net.nodes[0].put(OTHER, b"c", b"", NEVER).unwrap();
-    net.set_wall(0, 10);
+    net.set_unix_time(0, 10);
     assert_eq!(net.nodes[0].get(KIND, b"a"), None);
-    net.set_wall(0, 9);
+    net.set_unix_time(0, 9);
     assert!(net.nodes[0].get(KIND, b"a").is_some(), "a wrong clock must not destroy a record");
-    net.set_wall(0, 10);
+    net.set_unix_time(0, 10);
     net.nodes[0].put(KIND, b"c", b"", NEVER).unwrap();
     assert_eq!(net.nodes[0].iter(KIND).count(), 2);
 }
@@ -214,12 +214,12 @@ fn full_record_kind_rejects_writes_until_expiry_without_affecting_other_kinds() 
 #[test]
 fn records_that_did_not_fit_are_pulled_again() {
     let mut net = Net::new(3, |options| options.kind_bytes = 300);
-    net.nodes[0].put(KIND, b"a", b"", Wall::from_unix(10)).unwrap();
+    net.nodes[0].put(KIND, b"a", b"", UnixTime::from_unix(10)).unwrap();
     net.nodes[1].put(KIND, b"b", b"", NEVER).unwrap();
     net.nodes[2].put(KIND, b"c", b"", NEVER).unwrap();
     net.settle(MINUTE);
     assert_eq!(net.records(0).len(), 2);
-    (0..3).for_each(|node| net.set_wall(node, 10));
+    (0..3).for_each(|node| net.set_unix_time(node, 10));
     net.settle(MINUTE * 30);
     for node in &net.nodes {
         assert!(node.get(KIND, b"b").is_some() && node.get(KIND, b"c").is_some());
@@ -303,7 +303,7 @@ fn the_test_vectors_match_the_codec() {
             kind: Kind::new(row[0].parse().unwrap()).unwrap(),
             key: row[1].as_bytes().into(),
             version: row[2].parse().unwrap(),
-            expires: Wall::from_unix(row[3].parse().unwrap()),
+            expires: UnixTime::from_unix(row[3].parse().unwrap()),
             value: (row[4] != "deleted").then(|| row[4].replace("empty", "").as_bytes().into()),
         };
         assert_eq!(Record::decode_all(&unhex(&row[5])), Ok(vec![record.clone()]));

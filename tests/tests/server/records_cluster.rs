@@ -18,7 +18,7 @@ use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{Enforced, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::server::{Membership, Settings};
-use pico_core::{Instant, Machine as _, Seed, Wall};
+use pico_core::{Instant, Machine as _, Seed, UnixTime};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -61,7 +61,7 @@ fn revocation(name: &str) -> Revocation {
 
 fn record(name: &str, value: Option<&[u8]>) -> Record {
     let key = revocation(name).entry().as_str().as_bytes().into();
-    let expires = Wall::from_unix(1_000);
+    let expires = UnixTime::from_unix(1_000);
     Record { kind: Kind::REVOCATION, key, version: 1, expires, value: value.map(Into::into) }
 }
 

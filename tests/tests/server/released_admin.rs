@@ -9,7 +9,7 @@ use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{ConnId, ConnIds, Side, WorkerId};
 use pico_core::quotas::{Quota, Quotas};
 use pico_core::server::{Letter, Node, Settings, Worker};
-use pico_core::{Instant, Limits, Machine as _, Seed, Wall};
+use pico_core::{Instant, Limits, Machine as _, Seed, UnixTime};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl Released {
         let (now, settings) = (Instant::ZERO, Arc::new(settings));
         let worker = |id| Worker::new(now, WorkerId(id), Arc::clone(&settings), &Seed::from_u64(1));
         let (mut workers, ids) = ([0, 1].map(worker), ConnIds::new(Side::Accepted));
-        workers[0].handle(now, Input::Wall(Wall::from_unix(1_000)));
+        workers[0].handle(now, Input::Wall(UnixTime::from_unix(1_000)));
         let mut released =
             Self { now, node: Node::new(now, 2, settings), workers, ids, stuck: None };
         released.settle();

@@ -12,7 +12,7 @@ use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
 use pico_core::server::status::{Inquiry, Query};
 use pico_core::server::{self, Letter, Settings};
-use pico_core::{Instant, Machine as _, Wall};
+use pico_core::{Instant, Machine as _, UnixTime};
 use serde_json::{Value, json};
 use std::sync::Arc;
 use std::time::Duration;
@@ -72,7 +72,7 @@ fn the_verifier_enforces_a_revocation_while_the_clock_precedes_its_expiry() {
     // The node starts with a clock that is ahead.
     for (now, expected) in [(99, Some(&remove)), (10, Some(&add)), (19, None), (20, Some(&remove))]
     {
-        let mut sent = feed(&mut node, Input::Wall(Wall::from_unix(now)));
+        let mut sent = feed(&mut node, Input::Wall(UnixTime::from_unix(now)));
         let revoked = Message::Node(ToNode::Revoked(revocation.clone()));
         sent.extend(feed(&mut node, Input::Letter(revoked)));
         assert_eq!(changes(&sent), Vec::from_iter(expected.cloned()), "{now}");
@@ -87,7 +87,10 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
         let revocation = subject(&number.to_string(), if number == 0 { 10 } else { 99 });
         node.handle(Instant::ZERO, Input::Letter(Message::Node(ToNode::Revoked(revocation))));
     }
-    assert_eq!(changes(&feed(&mut node, Input::Wall(Wall::from_unix(1)))).len(), REVOCATIONS_MAX);
+    assert_eq!(
+        changes(&feed(&mut node, Input::Wall(UnixTime::from_unix(1)))).len(),
+        REVOCATIONS_MAX
+    );
     assert!(matches!(node.poll_event(), Some(Event::RevocationsNearlyFull { .. })));
     assert_eq!(node.poll_event(), None);
     let refused = feed(&mut node, request(subject("a", 99)));
@@ -98,7 +101,7 @@ fn a_full_list_refuses_revocations_until_one_is_removed_or_expires() {
     feed(&mut node, removal("7"));
     assert_eq!(changes(&feed(&mut node, request(subject("a", 99)))).len(), 1);
     assert_eq!(
-        changes(&feed(&mut node, Input::Wall(Wall::from_unix(10)))),
+        changes(&feed(&mut node, Input::Wall(UnixTime::from_unix(10)))),
         [Change::Remove(subject("0", 10))]
     );
     assert_eq!(
@@ -136,8 +139,8 @@ fn rig() -> Rig {
 }
 
 fn set_time(rig: &mut Rig, now: u64) {
-    rig.node.handle(rig.now, Input::Wall(Wall::from_unix(now)));
-    (0..2).for_each(|worker| rig.input(worker, Input::Wall(Wall::from_unix(now))));
+    rig.node.handle(rig.now, Input::Wall(UnixTime::from_unix(now)));
+    (0..2).for_each(|worker| rig.input(worker, Input::Wall(UnixTime::from_unix(now))));
 }
 
 fn grant(name: &str, issuer: &str, issued: u64) -> Grant {

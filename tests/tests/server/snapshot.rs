@@ -12,7 +12,7 @@ use pico_core::internal::certificates::{
 use pico_core::internal::server::ToNode;
 use pico_core::node::{DriverRequest, Message};
 use pico_core::routing::Hosts;
-use pico_core::{Seed, Wall};
+use pico_core::{Seed, UnixTime};
 use pico_sim::acme::FakeCrypto;
 use pico_sim::laws::passwords::{ANN, rule};
 use std::sync::Arc;
@@ -45,7 +45,7 @@ impl Site {
             dns: Some(Method::Dns01),
             name_server: None,
         };
-        let time = (rig.now, Wall::from_unix(1_800_000_000));
+        let time = (rig.now, UnixTime::from_unix(1_800_000_000));
         let client = AcmeClient::new(time, manager, names, vec!["proxy".into()], &rig.node);
         Self { rig, client, skipped: Vec::new(), requests: 0 }
     }
@@ -157,7 +157,8 @@ fn acme_client_contacts_the_ca_only_after_the_workers_have_its_challenges() {
     let mut site = Site::new(&["example.com"]);
     for seconds in 0..60 {
         site.rig.pass(std::time::Duration::from_secs(1));
-        site.client.handle(site.rig.now, Input::Wall(Wall::from_unix(1_800_000_001 + seconds)));
+        site.client
+            .handle(site.rig.now, Input::UnixTime(UnixTime::from_unix(1_800_000_001 + seconds)));
         site.poll();
         site.deliver(|message| !matches!(message, ToAcme::Snapshot(_)));
     }
@@ -169,7 +170,8 @@ fn acme_client_contacts_the_ca_only_after_the_workers_have_its_challenges() {
 #[test]
 fn flush_reports_the_result_of_the_write_to_disk() {
     let mut site = Site::on(Rig::new(1).with_storage(), &[]);
-    let write = CertificateUpdate::Write("key".into(), Some("1".into()), Wall::from_unix(1 << 32));
+    let write =
+        CertificateUpdate::Write("key".into(), Some("1".into()), UnixTime::from_unix(1 << 32));
     site.send(ToNode::Certificates(write));
     for (id, success) in [(1, false), (2, true)] {
         site.rig.sent_to_driver.clear();

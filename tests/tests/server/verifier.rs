@@ -9,7 +9,7 @@ use pico_core::node::{
     ControlPlane, DriverRequest, Message, NodeConfig, StoredState, TokenCheck, TokenClaims,
     Verifier,
 };
-use pico_core::{Instant, Machine as _, Reason, Seed, Wall};
+use pico_core::{Instant, Machine as _, Reason, Seed, UnixTime};
 use std::sync::Arc;
 
 const NOW: u64 = 1_800_000_000;
@@ -18,13 +18,13 @@ const REFUSED: Result<Role, Reason> = Err(Reason::Unauthenticated);
 fn without_time(stored: Vec<Revocation>) -> Verifier {
     let mut config = NodeConfig::minimal();
     config.token_ports = vec![Port::Admin];
-    config.storage = Some(StoredState::new(Wall::from_unix(NOW), Vec::new(), stored));
+    config.storage = Some(StoredState::new(UnixTime::from_unix(NOW), Vec::new(), stored));
     Verifier::new(Instant::ZERO, &mut ControlPlane::new(Instant::ZERO, &config, &Seed::from_u64(1)))
 }
 
 fn verifier(stored: Vec<Revocation>) -> Verifier {
     let mut verifier = without_time(stored);
-    verifier.handle(Instant::ZERO, Input::Wall(Wall::from_unix(NOW)));
+    verifier.handle(Instant::ZERO, Input::Wall(UnixTime::from_unix(NOW)));
     verifier
 }
 

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::history_kit::{Net, START_MS, agent, id, instance_id};
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::auth::EndpointPattern;
 use pico_core::event::Event;
 use pico_core::internal::history::{
@@ -107,7 +107,7 @@ fn short_outages_and_endpoints_that_were_never_online_are_not_reported() {
 #[test]
 fn latest_reason_is_reported_despite_a_late_clock() {
     let mut net = cluster(2);
-    net.input(1, Input::Wall(Wall::from_unix(START_MS / 1_000 - 600)));
+    net.input(1, Input::UnixTime(UnixTime::from_unix(START_MS / 1_000 - 600)));
     for (node, cause) in [(0, Cause::AgentKilled), (1, Cause::Shutdown)] {
         let tunnel = net.open(usize::from(node), "web", agent("a", node + 1));
         net.pass(60);

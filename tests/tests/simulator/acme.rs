@@ -122,7 +122,7 @@ fn without_renewal_information_renewal_depends_on_the_lifetime() {
 fn a_certificate_is_replaced_in_the_window_that_the_ca_suggests() {
     let mut cluster = with_certificate(Policy::default());
     cluster.run(10 * DAY);
-    let window = (cluster.wall() + DAY, cluster.wall() + 2 * DAY);
+    let window = (cluster.unix_time() + DAY, cluster.unix_time() + 2 * DAY);
     cluster.ca.issued[0].window = window;
     cluster.run(3 * DAY);
     let [_, second] = &cluster.ca.issued[..] else { panic!("{:#?}", cluster.log) };
@@ -132,7 +132,8 @@ fn a_certificate_is_replaced_in_the_window_that_the_ca_suggests() {
 #[test]
 fn renewal_window_after_the_expiry_is_ignored() {
     let mut cluster = with_certificate(Policy::default());
-    cluster.ca.issued[0].window = (cluster.wall() + 100 * DAY, cluster.wall() + 101 * DAY);
+    cluster.ca.issued[0].window =
+        (cluster.unix_time() + 100 * DAY, cluster.unix_time() + 101 * DAY);
     cluster.run(80 * DAY);
     assert_eq!(cluster.ca.issued.len(), 2);
 }
@@ -167,7 +168,7 @@ fn a_restart_shortens_the_backoff() {
 #[test]
 fn no_node_sends_a_request_before_retry_after() {
     let mut cluster = cluster(Policy::default());
-    cluster.ca.overloaded_until = cluster.wall() + 50 * MINUTE;
+    cluster.ca.overloaded_until = cluster.unix_time() + 50 * MINUTE;
     cluster.run(10 * MINUTE);
     (0..3).for_each(|node| cluster.start(node));
     cluster.run(39 * MINUTE);
@@ -269,7 +270,7 @@ fn a_failing_dns_command_does_not_stop_the_checks_of_other_names() {
     cluster.misdirected.insert("_acme-challenge.example.net".into());
     cluster.want("*.example.net", Method::Dns01Command);
     cluster.run(HOUR);
-    cluster.ca.issued[0].window = (cluster.wall(), cluster.wall());
+    cluster.ca.issued[0].window = (cluster.unix_time(), cluster.unix_time());
     cluster.run(8 * HOUR);
     assert_eq!(cluster.ca.issued_for(NAME).len(), 2);
     assert!(cluster.log.iter().any(|line| line.contains("CleanupFailed")));

@@ -4,7 +4,7 @@ use crate::transport::tls::{ManagedCertificate, x509};
 use aws_lc_rs::rand::SystemRandom;
 use aws_lc_rs::signature::{ECDSA_P256_SHA256_FIXED_SIGNING as ES256, EcdsaKeyPair, KeyPair as _};
 use aws_lc_rs::{digest, hmac};
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::internal::acme::{Crypto, Leaf};
 use rcgen::{CertificateParams, DistinguishedName, KeyPair};
 
@@ -52,8 +52,8 @@ impl Crypto for AwsLc {
         let certificate = ManagedCertificate::new(chain, key)?;
         let (not_before, not_after) = certificate.summary.validity;
         Ok(Leaf {
-            not_before: Wall::from_unix(not_before),
-            not_after: Wall::from_unix(not_after),
+            not_before: UnixTime::from_unix(not_before),
+            not_after: UnixTime::from_unix(not_after),
             authority_key_id: x509::authority_key_id(certificate.leaf()),
             serial: x509::serial(certificate.leaf()).ok_or("the serial number is malformed")?,
             names: certificate.summary.names,
@@ -88,7 +88,7 @@ mod tests {
         let leaf = AwsLc.inspect(&chain, &key).unwrap();
         assert_eq!(leaf.names, ["*.example.com"]);
         assert_eq!(
-            [leaf.not_before, leaf.not_after].map(Wall::as_unix),
+            [leaf.not_before, leaf.not_after].map(UnixTime::as_unix),
             [1_893_456_000, 1_893_542_400]
         );
         assert_eq!(

@@ -16,14 +16,14 @@ pub(super) struct NetworkWatch {
     routes: VecDeque<(IpAddr, Option<IpAddr>)>,
     due: Option<Instant>,
     /// The wall-clock time since the Unix epoch. Most monotonic clocks stop during sleep.
-    wall: Duration,
+    unix_time: Duration,
 }
 
 impl NetworkWatch {
     /// Starts watching the route to `server`.
     pub(super) fn watch(&mut self, now: Instant, server: IpAddr) {
         if self.due.is_none() {
-            (self.due, self.wall) = (Some(now + POLL_INTERVAL), wall());
+            (self.due, self.unix_time) = (Some(now + POLL_INTERVAL), unix_time());
         }
         if !server.is_loopback() && self.routes.iter().all(|(known, _)| *known != server) {
             if self.routes.len() == ROUTES_MAX {
@@ -42,12 +42,12 @@ impl NetworkWatch {
     #[cold]
     pub(super) fn poll(&mut self, now: Instant) -> bool {
         self.due = Some(now + POLL_INTERVAL);
-        self.update(wall(), source)
+        self.update(unix_time(), source)
     }
 
-    fn update(&mut self, wall: Duration, source: impl Fn(IpAddr) -> Option<IpAddr>) -> bool {
-        let mut changed = wall.saturating_sub(self.wall) >= SLEEP_MIN;
-        self.wall = wall;
+    fn update(&mut self, unix_time: Duration, source: impl Fn(IpAddr) -> Option<IpAddr>) -> bool {
+        let mut changed = unix_time.saturating_sub(self.unix_time) >= SLEEP_MIN;
+        self.unix_time = unix_time;
         for (server, known) in &mut self.routes {
             let current = source(*server);
             changed |= current.is_some() && current != *known;
@@ -57,7 +57,7 @@ impl NetworkWatch {
     }
 }
 
-fn wall() -> Duration {
+fn unix_time() -> Duration {
     Duration::from_millis(Clock::milliseconds_since_1970())
 }
 

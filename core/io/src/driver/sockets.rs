@@ -37,7 +37,7 @@ use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::internal::agent::InProcess;
 use pico_core::internal::server::Protocol;
 use pico_core::log_event::{HandshakeError, LogEvent};
-use pico_core::{Instant, Outbox, Turn, Wall};
+use pico_core::{Instant, Outbox, Turn, UnixTime};
 use public_ports::PublicPorts;
 use scheduler::{BURST, Io, Scheduler, Slot};
 use std::net::SocketAddr;
@@ -72,9 +72,9 @@ pub(crate) struct Sockets<P: Platform, L> {
     log_sink: LogSink,
     now: Instant,
     /// The wall-clock time last passed to the state machine.
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
     /// When to read the wall clock again.
-    wall_due: Instant,
+    unix_time_due: Instant,
 }
 
 impl<P: Platform, L> Sockets<P, L> {
@@ -115,8 +115,8 @@ impl<P: Platform, L> Sockets<P, L> {
             buffer: ReadBuffer::default(),
             log_sink,
             now: Instant::ZERO,
-            wall: None,
-            wall_due: Instant::ZERO,
+            unix_time: None,
+            unix_time_due: Instant::ZERO,
         }
     }
 
@@ -124,11 +124,11 @@ impl<P: Platform, L> Sockets<P, L> {
     pub(crate) fn begin(&mut self, now: Instant, host: &impl Host<Letter = L>) {
         self.scheduler.begin();
         (self.now, self.udp.now) = (now, now);
-        if now >= self.wall_due {
-            self.wall_due = now + WALL_CLOCK_TTL;
-            let wall = Clock::wall();
-            if self.wall.replace(wall) != Some(wall) {
-                self.scheduler.push(Input::Wall(wall));
+        if now >= self.unix_time_due {
+            self.unix_time_due = now + WALL_CLOCK_TTL;
+            let unix_time = Clock::unix_time();
+            if self.unix_time.replace(unix_time) != Some(unix_time) {
+                self.scheduler.push(Input::Wall(unix_time));
             }
         }
         for conn in self.freed.drain(..) {

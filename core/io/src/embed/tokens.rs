@@ -125,7 +125,7 @@ impl Tokens {
         } else {
             result = result.map_err(|why| format!("the token callback failed: {why}"));
             let delay = match &result {
-                Ok(token) => renewal_delay(token, Clock::wall().as_unix()),
+                Ok(token) => renewal_delay(token, Clock::unix_time().as_unix()),
                 Err(_) => self.current.is_some().then_some(Duration::ZERO),
             };
             self.is_retry = delay == Some(Duration::ZERO);
@@ -176,7 +176,7 @@ mod tests {
     }
 
     fn token(lifetime_s: u64) -> String {
-        let claims = format!(r#"{{"exp":{}}}"#, Clock::wall().as_unix() + lifetime_s);
+        let claims = format!(r#"{{"exp":{}}}"#, Clock::unix_time().as_unix() + lifetime_s);
         format!("eyJhbGciOiJIUzI1NiJ9.{}.c2ln", BASE64URL_NOPAD.encode(claims.as_bytes()))
     }
 

@@ -2,14 +2,14 @@
 
 use super::event::PROCESS;
 use crate::sys::clock::Clock;
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::internal::acme::Event;
 use std::fmt::Display;
 use tracing::{error, info, warn};
 
 /// Logs an event of the ACME client.
 pub(crate) fn event(event: &Event) {
-    let utc = |time: &Wall| Clock::utc(time.as_unix());
+    let utc = |time: &UnixTime| Clock::utc(time.as_unix());
     match event {
         Event::Postponed { until } => {
             let why = "this node has found no other node in cluster.join, and the cluster may \
@@ -43,7 +43,7 @@ pub(crate) fn event(event: &Event) {
 }
 
 /// Logs that new connections get this certificate, whichever node has obtained it.
-pub(crate) fn installed(name: &str, not_after: Wall) {
+pub(crate) fn installed(name: &str, not_after: UnixTime) {
     let expires = Clock::utc(not_after.as_unix());
     info!(target: PROCESS, name, expires, "certificate installed");
 }

@@ -155,7 +155,7 @@ pub(super) fn file_rows(ports: &[Arc<TlsPort>]) -> Vec<Row> {
             rows.entry(row).or_insert_with(Vec::new).push(port.name().to_owned());
         }
     }
-    let now = Clock::wall().as_unix();
+    let now = Clock::unix_time().as_unix();
     rows.into_iter().map(|(row, ports)| Row { ports, ..row }.with_state_at(now)).collect()
 }
 

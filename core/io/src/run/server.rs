@@ -328,7 +328,7 @@ impl Plan {
         }
         let records = records.unwrap_or_default();
         let revocations = file.iter().flat_map(RevocationsFile::entries).cloned().collect();
-        config.storage = Some(StoredState::new(Clock::wall(), records, revocations));
+        config.storage = Some(StoredState::new(Clock::unix_time(), records, revocations));
         let post = self.post.clone();
         let report = move |success| post.send(Address::Node, Message::stored(success));
         Ok((config, Some(Writer::start(dir, file, report)?)))

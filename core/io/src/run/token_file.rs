@@ -40,13 +40,13 @@ struct Expiry(Option<(u64, u64)>);
 impl Expiry {
     /// Schedules expiration warnings for `token`, if it has an expiration time.
     fn of(token: &str) -> Self {
-        Self(auth::token_expiry(token, Clock::wall().as_unix()))
+        Self(auth::token_expiry(token, Clock::unix_time().as_unix()))
     }
 
     /// Logs an expiration warning if one is due. Warnings repeat daily, with a final one when the
     /// token expires.
     fn warn_if_due(&mut self, file: Option<&Path>) {
-        let now = Clock::wall().as_unix();
+        let now = Clock::unix_time().as_unix();
         let Some((expires, _)) = self.0.filter(|(_, next)| *next <= now) else { return };
         log::token_expiring(file, &Clock::utc(expires).unwrap_or_default(), expires <= now);
         log::flush();

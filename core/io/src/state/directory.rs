@@ -162,7 +162,7 @@ const HEADER_LEN: u64 = 32;
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pico_core::Wall;
+    use pico_core::UnixTime;
     use pico_core::internal::records::Kind;
     use std::fs;
 
@@ -196,7 +196,7 @@ mod tests {
             kind: Kind::new(kind).unwrap(),
             key: key.as_bytes().into(),
             version,
-            expires: Wall::from_unix(0xf486_5700),
+            expires: UnixTime::from_unix(0xf486_5700),
             value: value.map(Into::into),
         };
         vec![

@@ -1,6 +1,6 @@
 //! The only module that reads the system clock.
 
-use pico_core::{Instant, Wall};
+use pico_core::{Instant, UnixTime};
 use std::cell::RefCell;
 use std::time::Duration;
 
@@ -43,9 +43,8 @@ impl Clock {
     }
 
     /// Returns the wall-clock time in whole seconds.
-    #[doc(alias = "unix_time")]
-    pub fn wall() -> Wall {
-        Wall::from_unix(Self::unix_now())
+    pub fn unix_time() -> UnixTime {
+        UnixTime::from_unix(Self::unix_now())
     }
 
     /// Returns the local time formatted as `HH:MM:SS`.
@@ -55,9 +54,9 @@ impl Clock {
 
     /// Returns the local date and time formatted as `YYYY-MM-DD HH:MM:SS`, for log lines.
     pub fn date_and_time() -> String {
-        let wall = Self::wall();
+        let unix_time = Self::unix_time();
         LAST_FORMATTED.with_borrow_mut(|(second, text)| {
-            if second.replace(wall) != Some(wall) {
+            if second.replace(unix_time) != Some(unix_time) {
                 *text = jiff::Zoned::now().strftime("%Y-%m-%d %H:%M:%S").to_string();
             }
             // Reserve space for the rest of the log line, which the caller appends.
@@ -96,7 +95,7 @@ pub(super) fn system_now() -> std::time::Instant {
 thread_local! {
     /// The last second that this thread formatted, and the resulting text. Cached because
     /// consecutive log lines usually fall in the same second.
-    static LAST_FORMATTED: RefCell<(Option<Wall>, String)> =
+    static LAST_FORMATTED: RefCell<(Option<UnixTime>, String)> =
         const { RefCell::new((None, String::new())) };
 }
 

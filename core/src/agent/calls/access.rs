@@ -10,7 +10,7 @@ use crate::access::endpoints::{
 use crate::access::login::{AllowList, Identity, cookie, wire};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, address, text};
 use crate::protocols::http1::rules;
 use crate::proxy::answer;
@@ -56,7 +56,7 @@ pub(super) fn admit(
     rule: &Rule,
     head: &mut RequestHead,
     end: bool,
-    now: Option<Wall>,
+    now: Option<UnixTime>,
 ) -> Result<Admitted, Denial> {
     let presented = rule.link().map(|link| (link, link::take_secrets(link, head)));
     clients(&head.fields).into_iter().try_for_each(|client| rule.check_client(client))?;
@@ -96,7 +96,7 @@ pub(super) fn admit(
 
 /// Returns whether a call in flight may continue under `rule`. `now` is `None` until the time is
 /// known.
-pub(super) fn may_continue(rule: &Rule, visitor: Option<&Visitor>, now: Option<Wall>) -> bool {
+pub(super) fn may_continue(rule: &Rule, visitor: Option<&Visitor>, now: Option<UnixTime>) -> bool {
     match (&rule.authentication, visitor) {
         (Authentication::Link(link), Some(Visitor::Guest)) => link.seconds_left(now).is_some(),
         (Authentication::Login(allow), Some(Visitor::User(user))) => allow.allows(user),

@@ -57,7 +57,7 @@ impl Callers<'_> {
         let resumes = is_tcp && crate::protocols::resume::is_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
         let allowed = match &listener.rule {
-            Some(rule) => access::admit(rule, &mut head, end, self.io.wall()),
+            Some(rule) => access::admit(rule, &mut head, end, self.io.unix_time()),
             None => Ok(Admitted::default()),
         };
         let mut allowed =

@@ -4,7 +4,7 @@ use super::access::Denial;
 use crate::access::private_link::PrivateLink;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::protocols::head::{Fields, RequestHead, text};
 use crate::protocols::http1::rules;
 use crate::proxy::answer;
@@ -54,7 +54,7 @@ pub(super) fn open(
     link: &PrivateLink,
     has_key: bool,
     fields: &Fields,
-    now: Option<Wall>,
+    now: Option<UnixTime>,
 ) -> Denial {
     match link.seconds_left(now) {
         _ if !has_key => refusal(fields, INVALID),
@@ -68,7 +68,7 @@ pub(super) fn check(
     link: &PrivateLink,
     has_cookie: bool,
     head: &RequestHead,
-    now: Option<Wall>,
+    now: Option<UnixTime>,
     cors_preflight: bool,
 ) -> Result<(), Denial> {
     let problem = match link.seconds_left(now) {

@@ -36,8 +36,8 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
+use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::wide;
-use crate::basics::wall::Wall;
 use crate::interface::host::Fault;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume::ResumeReason;
@@ -187,7 +187,7 @@ impl Calls {
         &self,
         key: ListenerKey,
         rule: &Rule,
-        now: Option<Wall>,
+        now: Option<UnixTime>,
     ) -> Vec<CallId> {
         let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
         own.filter(|(_, call)| {

@@ -103,7 +103,7 @@ impl Agent {
 
     /// Aborts the calls of a listener that `rule` does not admit, such as open WebSockets.
     fn abort_barred(&mut self, key: ListenerKey, rule: &Rule) {
-        for call in self.calls.barred_by(key, rule, self.io.wall()) {
+        for call in self.calls.barred_by(key, rule, self.io.unix_time()) {
             self.serve(|services, cx| services.abort(cx, call, Reason::Forbidden));
         }
     }

@@ -29,7 +29,7 @@ impl AccountChoice {
         if let Some(account) = usable.min_by_key(|it| (it.url.is_none(), it.created)) {
             return Ok(account.clone());
         }
-        let mut created = local.wall();
+        let mut created = local.unix_time();
         let recent = local.store.accounts().filter(|it| it.created.abs_diff(created) < PERIOD);
         if recent.count() >= ACCOUNTS_MAX {
             return Err(Failure::temporary(

@@ -32,7 +32,7 @@ pub(super) fn start(local: &mut Local, name: &str) {
 pub(super) fn suspend(local: &mut Local, name: &str, retry_after: u64) {
     let mut attempts = local.store.edit_attempts(name);
     let backoff = SUSPENSION_MIN << attempts.suspensions.min(8);
-    attempts.resume_at = local.wall() + backoff.max(retry_after).min(SUSPENSION_MAX);
+    attempts.resume_at = local.unix_time() + backoff.max(retry_after).min(SUSPENSION_MAX);
     attempts.suspensions = attempts.suspensions.saturating_add(1);
     local.write(&Change::Attempts(name, &attempts));
 }
@@ -42,10 +42,10 @@ pub(super) fn pause_others(local: &mut Local, failure: &Failure) {
     let Some(retry_after) = failure.retry_after else { return };
     let mut budget = local.schedule().budget();
     if failure.cause == Cause::Overloaded {
-        budget.retry_after = local.wall() + retry_after.min(PAUSE_MAX);
+        budget.retry_after = local.unix_time() + retry_after.min(PAUSE_MAX);
     } else if failure.cause == Cause::Deferred {
         // A response does not show whether its rate limit also applies to other names.
-        budget.limited_until = local.wall() + retry_after.min(MINUTE);
+        budget.limited_until = local.unix_time() + retry_after.min(MINUTE);
     } else {
         return;
     }
@@ -54,7 +54,8 @@ pub(super) fn pause_others(local: &mut Local, failure: &Failure) {
 
 /// Records a failed attempt.
 pub(super) fn fail(local: &mut Local, wanted: &Wanted, failure: &Failure) {
-    let (name, now, retry_after) = (&wanted.name, local.wall(), failure.retry_after.unwrap_or(0));
+    let (name, now, retry_after) =
+        (&wanted.name, local.unix_time(), failure.retry_after.unwrap_or(0));
     let mut attempts = local.store.edit_attempts(name);
     attempts.failures = attempts.failures.saturating_add(1);
     attempts.error = Some(failure.text.clone());

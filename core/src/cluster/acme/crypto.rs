@@ -1,7 +1,7 @@
 //! The cryptography that the host supplies, because core has no randomness and no X.509 parser.
 
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 
 /// Keys, signatures and certificates. Keys are ECDSA P-256 keys in PKCS #8 DER. Errors are messages
 /// for the operator.
@@ -34,9 +34,9 @@ pub struct Leaf {
     /// The DNS names.
     pub names: Vec<String>,
     /// The start of the validity period.
-    pub not_before: Wall,
+    pub not_before: UnixTime,
     /// The end of the validity period.
-    pub not_after: Wall,
+    pub not_after: UnixTime,
     /// The key identifier of the authority key identifier extension.
     pub authority_key_id: Option<Vec<u8>>,
     /// The DER content of the serial number, including a leading zero.

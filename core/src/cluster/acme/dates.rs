@@ -21,13 +21,13 @@ pub(super) fn parse_rfc3339(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::basics::wall::Wall;
+    use crate::basics::unix_time::UnixTime;
     use alloc::string::ToString as _;
 
     #[test]
     fn http_dates_round_trip() {
         for seconds in (0..5_000_000_000).step_by(7_654_321) {
-            assert_eq!(parse_http(&Wall::from_unix(seconds).to_string()), Some(seconds));
+            assert_eq!(parse_http(&UnixTime::from_unix(seconds).to_string()), Some(seconds));
         }
         assert_eq!(parse_http("Sun, 06 Nov 1994 GMT"), None);
         assert_eq!(parse_http("Mon, 06 Nov 1994 08:49:37 GMT"), Some(784_111_777));

@@ -12,7 +12,7 @@ use super::schedule::{CHECK_INTERVAL_MAX, SKEW_MAX};
 use super::session::{Context, Session};
 use super::store::{Account, Key, OpenOrder};
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 
 /// The time between checks of the renewal information, unless the CA asks for another.
 const CHECK_INTERVAL: u64 = 6 * HOUR;
@@ -106,8 +106,8 @@ fn read_directory(cx: &Context<'_>, response: &Response) -> Result<Directory, Fa
         return Err(Failure::temporary(format!(
             "the clock of node {} shows {}, but the CA's shows {}; correct the system time",
             cx.options.node,
-            Wall::from_unix(cx.now),
-            Wall::from_unix(date),
+            UnixTime::from_unix(cx.now),
+            UnixTime::from_unix(date),
         )));
     }
     objects::parse(response, "directory")

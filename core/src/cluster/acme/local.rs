@@ -11,7 +11,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Dice;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 
 /// The number of this node's writes that are remembered until the host reports them back.
 const UNCONFIRMED_MAX: usize = 256;
@@ -28,7 +28,7 @@ pub(super) struct Local {
     pub(super) parked_claim: Option<Claim>,
     pub(super) actions: VecDeque<Action>,
     /// The latest reading of the wall clock, and when it was received.
-    reading: Option<(Wall, Instant)>,
+    reading: Option<(UnixTime, Instant)>,
     started: Instant,
     unconfirmed: VecDeque<(Bytes, Option<Bytes>)>,
     last_id: u64,
@@ -53,13 +53,13 @@ impl Local {
     }
 
     /// Sets the wall clock. Returns false if the reading only confirms the extrapolated time.
-    pub(super) fn set_wall(&mut self, wall: Wall) -> bool {
+    pub(super) fn set_unix_time(&mut self, unix_time: UnixTime) -> bool {
         if self.reading.is_none() {
             self.started = self.clock.now();
-        } else if self.wall().abs_diff(wall.as_unix()) <= 1 {
+        } else if self.unix_time().abs_diff(unix_time.as_unix()) <= 1 {
             return false;
         }
-        self.reading = Some((wall, self.clock.now()));
+        self.reading = Some((unix_time, self.clock.now()));
         true
     }
 
@@ -78,7 +78,7 @@ impl Local {
 
     /// Applies a change of this node, and asks the host to replicate it.
     pub(super) fn write(&mut self, change: &Change<'_>) {
-        let (key, value, expires) = self.store.encode(change, self.wall());
+        let (key, value, expires) = self.store.encode(change, self.unix_time());
         if self.unconfirmed.len() == UNCONFIRMED_MAX {
             self.unconfirmed.pop_front();
         }
@@ -104,11 +104,11 @@ impl Local {
     }
 
     pub(super) fn context(&mut self) -> Context<'_> {
-        let now = self.wall();
+        let now = self.unix_time();
         Context { options: &self.options, crypto: &mut *self.crypto, now }
     }
 
-    pub(super) const fn has_wall(&self) -> bool {
+    pub(super) const fn has_unix_time(&self) -> bool {
         self.reading.is_some()
     }
 
@@ -117,25 +117,29 @@ impl Local {
     }
 
     /// Returns the time in Unix seconds.
-    pub(super) fn wall(&self) -> u64 {
-        self.wall_at(self.clock.now())
+    pub(super) fn unix_time(&self) -> u64 {
+        self.unix_time_at(self.clock.now())
     }
 
     /// Converts an instant to Unix seconds.
-    pub(super) fn wall_at(&self, at: Instant) -> u64 {
-        let (wall, read) = self.reading.unwrap_or((Wall::from_unix(0), Instant::ZERO));
-        (wall.as_unix() + (at - read).as_secs()).saturating_sub((read - at).as_secs())
+    pub(super) fn unix_time_at(&self, at: Instant) -> u64 {
+        let (unix_time, read) = self.reading.unwrap_or((UnixTime::from_unix(0), Instant::ZERO));
+        (unix_time.as_unix() + (at - read).as_secs()).saturating_sub((read - at).as_secs())
     }
 
     /// Converts Unix seconds to an instant. Times before the latest reading become the time of that
     /// reading.
     pub(super) fn instant_of(&self, time: u64) -> Instant {
-        let (wall, read) = self.reading.unwrap_or((Wall::from_unix(0), Instant::ZERO));
-        read + Duration::from_secs(time.saturating_sub(wall.as_unix()))
+        let (unix_time, read) = self.reading.unwrap_or((UnixTime::from_unix(0), Instant::ZERO));
+        read + Duration::from_secs(time.saturating_sub(unix_time.as_unix()))
     }
 
     pub(super) fn schedule(&self) -> Schedule<'_> {
-        Schedule { store: &self.store, now: self.wall(), started: self.wall_at(self.started) }
+        Schedule {
+            store: &self.store,
+            now: self.unix_time(),
+            started: self.unix_time_at(self.started),
+        }
     }
 
     pub(super) fn peers(&self) -> Peers<'_> {

@@ -13,7 +13,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 
 /// How long a new node waits for its cluster. The cluster probably has the certificates, and the
 /// CA's validations would reach nodes that do not know this node's challenges.
@@ -70,7 +70,7 @@ impl Manager {
 
     /// Returns the certificates of the wanted names, including expired ones.
     pub fn certificates(&self) -> impl Iterator<Item = &Certificate> {
-        self.wanted.keys().filter_map(|name| self.local.store.served(name, self.local.wall()))
+        self.wanted.keys().filter_map(|name| self.local.store.served(name, self.local.unix_time()))
     }
 
     /// Returns the state of each wanted name.
@@ -85,7 +85,7 @@ impl Manager {
                 validity: self
                     .local
                     .store
-                    .served(name, self.local.wall())
+                    .served(name, self.local.unix_time())
                     .map(|it| (it.not_before, it.not_after)),
                 next_attempt: ordering.is_none().then(|| self.next_attempt(name)),
                 ordering_node: ordering.map(|(node, _)| node.into()),
@@ -102,11 +102,11 @@ impl Manager {
         self.counters
     }
 
-    fn next_attempt(&self, name: &str) -> Wall {
+    fn next_attempt(&self, name: &str) -> UnixTime {
         let earliest = self.earliest_start().max(self.backoffs.name_until(name));
-        let earliest = self.local.wall_at(earliest.max(self.local.clock.now()));
+        let earliest = self.local.unix_time_at(earliest.max(self.local.clock.now()));
         let due = self.wanted.get(name).map_or(0, |wanted| self.local.schedule().order_at(wanted));
-        Wall::from_unix(due.max(earliest))
+        UnixTime::from_unix(due.max(earliest))
     }
 
     fn earliest_start(&self) -> Instant {
@@ -169,7 +169,7 @@ impl Manager {
     }
 
     const fn is_ready(&self) -> bool {
-        self.has_members && self.local.has_wall()
+        self.has_members && self.local.has_unix_time()
     }
 
     /// Starts the most urgent work if it is this node's turn. Otherwise returns when to try again.
@@ -276,8 +276,8 @@ impl Machine for Manager {
     fn handle(&mut self, now: Instant, input: Input) {
         self.local.clock.advance(now);
         match input {
-            Input::Wall(wall) => {
-                if !self.local.set_wall(wall) {
+            Input::UnixTime(unix_time) => {
+                if !self.local.set_unix_time(unix_time) {
                     return;
                 }
             }
@@ -298,7 +298,7 @@ impl Machine for Manager {
             Input::JoinFailed if self.has_records => {}
             Input::JoinFailed => {
                 self.postponed_until = self.local.clock.now() + JOIN_WAIT;
-                let until = Wall::from_unix(self.local.wall_at(self.postponed_until));
+                let until = UnixTime::from_unix(self.local.unix_time_at(self.postponed_until));
                 self.local.log(Event::Postponed { until });
             }
             Input::Renew(name) => self.request_renewal(&name),

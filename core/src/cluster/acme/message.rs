@@ -3,14 +3,14 @@
 use super::http::{Request, Response};
 use super::options::{Method, Wanted};
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use serde::{Deserialize, Serialize};
 
 /// An input of a [`Manager`](super::Manager).
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Input {
     /// The wall-clock time. The manager extrapolates between readings.
-    Wall(Wall),
+    UnixTime(UnixTime),
     /// All names that need a certificate.
     Wanted(Vec<Wanted>),
     /// The IDs of the live nodes. Nothing is ordered before the first list, so the host sends it
@@ -67,7 +67,7 @@ pub enum Action {
         /// The value, which can contain private keys, or `None` to delete the record.
         value: Option<Bytes>,
         /// When the record expires.
-        expires: Wall,
+        expires: UnixTime,
     },
     /// Reports [`Input::Flushed`] with this ID once all earlier writes are on disk or have failed.
     Flush(u64),
@@ -119,7 +119,7 @@ pub enum Event {
     /// This node has no records and could not join its cluster, so it waits before it orders.
     Postponed {
         /// When this node orders if it is still alone.
-        until: Wall,
+        until: UnixTime,
     },
     /// This node started or resumed an order.
     Ordering {
@@ -131,7 +131,7 @@ pub enum Event {
         /// The certificate's name.
         name: String,
         /// When the certificate expires.
-        not_after: Wall,
+        not_after: UnixTime,
     },
     /// An order failed. An existing certificate remains in use.
     OrderFailed {
@@ -140,7 +140,7 @@ pub enum Event {
         /// The cause.
         error: String,
         /// When this node will try again.
-        retry_at: Wall,
+        retry_at: UnixTime,
     },
     /// The CA has deactivated the account, and the cluster now uses another.
     AccountReplaced {
@@ -171,9 +171,9 @@ pub struct Status {
     /// The challenge type of the current or next order.
     pub method: Method,
     /// The validity period of the certificate in use.
-    pub validity: Option<(Wall, Wall)>,
+    pub validity: Option<(UnixTime, UnixTime)>,
     /// When the next order is due, or `None` while an order is in progress.
-    pub next_attempt: Option<Wall>,
+    pub next_attempt: Option<UnixTime>,
     /// The node that is ordering a certificate for the name.
     pub ordering_node: Option<String>,
     /// The number of orders that have failed since the last success.

@@ -10,7 +10,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::NEVER;
 use data_encoding::BASE64URL_NOPAD;
 use serde::de::DeserializeOwned;
@@ -141,9 +141,9 @@ pub struct Certificate {
     /// The private key, in PKCS #8 DER.
     pub key: Vec<u8>,
     /// The start of the validity period.
-    pub not_before: Wall,
+    pub not_before: UnixTime,
     /// The end of the validity period.
-    pub not_after: Wall,
+    pub not_after: UnixTime,
     pub(super) serial: String,
     /// The identifier for renewal information (RFC 9773, section 4.1).
     pub(super) ari_id: Option<String>,
@@ -186,7 +186,7 @@ impl fmt::Debug for Certificate {
 pub(super) enum Change<'a> {
     Account(&'a Account),
     Budget(Budget),
-    Certificate { name: &'a str, issued: &'a Issued, not_after: Wall },
+    Certificate { name: &'a str, issued: &'a Issued, not_after: UnixTime },
     Attempts(&'a str, &'a Attempts),
     Renewal(&'a str, &'a Renewal),
     Request(&'a str, &'a RenewalRequest),
@@ -260,9 +260,9 @@ impl Store {
     }
 
     /// Returns the key, value and expiry time of the record for a change.
-    pub(super) fn encode(&self, change: &Change<'_>, now: u64) -> (Bytes, Option<Bytes>, Wall) {
+    pub(super) fn encode(&self, change: &Change<'_>, now: u64) -> (Bytes, Option<Bytes>, UnixTime) {
         let (ca, node) = (&self.ca, &self.node);
-        let after = |start: u64, span: u64| Wall::from_unix(start.saturating_add(span));
+        let after = |start: u64, span: u64| UnixTime::from_unix(start.saturating_add(span));
         let retained = after(now, RETENTION);
         let (key, value, expires) = match change {
             Change::Account(it) => (format!("account/{ca}/{}", it.created), encode(it), NEVER),

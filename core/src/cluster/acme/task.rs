@@ -224,7 +224,7 @@ impl Task {
     fn must_yield(&self, local: &Local) -> bool {
         let first = local.peers().ordering().next().map(|(node, _)| node);
         first.is_some_and(|node| node != local.options.node)
-            || local.schedule().order_at(&self.wanted) > local.wall()
+            || local.schedule().order_at(&self.wanted) > local.unix_time()
     }
 
     fn start_order(&mut self, local: &mut Local) -> Result<Next, Failure> {
@@ -314,7 +314,7 @@ impl Task {
         if serial == self.serial {
             return Err("the CA sent the current certificate instead of a new one".into());
         }
-        if not_after.as_unix() <= local.wall() {
+        if not_after.as_unix() <= local.unix_time() {
             return Err(format!("the CA issued a certificate that expired on {not_after}"));
         }
         issued.keep_until = local.schedule().keep_until(not_after.as_unix());
@@ -327,7 +327,7 @@ impl Task {
     fn save_renewal(&self, local: &mut Local, window: Option<(u64, u64)>, interval: u64) {
         let serial = self.serial.clone();
         let window = window.or_else(|| local.store.renewal(self.name())?.window);
-        let renewal = Renewal { serial, window, check_at: local.wall() + interval };
+        let renewal = Renewal { serial, window, check_at: local.unix_time() + interval };
         local.write(&Change::Renewal(self.name(), &renewal));
     }
 

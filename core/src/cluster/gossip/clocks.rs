@@ -4,31 +4,31 @@ use super::machine::Machine;
 use super::member::Member;
 use crate::basics::id::InstanceId;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use core::time::Duration;
 
 /// A member's wall-clock time, and when it arrived. The reading does not depend on this node's wall
 /// clock, so a jump of that clock changes all offsets immediately.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Reading {
-    wall: Wall,
+    unix_time: UnixTime,
     at: Instant,
 }
 
 impl Machine {
     /// Sets the time that this node reports to other members.
-    pub(crate) const fn set_wall(&mut self, wall: Wall) {
-        self.wall = Some(wall);
+    pub(crate) const fn set_unix_time(&mut self, unix_time: UnixTime) {
+        self.unix_time = Some(unix_time);
     }
 
     /// Stores the time in a member's reply to a request that was sent at `asked`. A slow reply is
     /// ignored, as in Cristian's algorithm, because its delay would look like a late clock.
-    pub(super) fn record_clock(&mut self, from: InstanceId, asked: Instant, wall: Wall) {
+    pub(super) fn record_clock(&mut self, from: InstanceId, asked: Instant, unix_time: UnixTime) {
         let at = self.now();
         if at.since(asked) <= ROUND_TRIP_MAX
             && let Some(known) = self.members.get_mut(from)
         {
-            known.clock = Some(Reading { wall, at });
+            known.clock = Some(Reading { unix_time, at });
         }
     }
 
@@ -37,8 +37,8 @@ impl Machine {
     pub(crate) fn clock_offsets(&self, now: Instant) -> impl Iterator<Item = (&Member, i64)> {
         self.members.live_members().filter_map(move |known| {
             let reading = known.clock.filter(|it| now.since(it.at) <= READING_LIFETIME)?;
-            let theirs = reading.wall.as_unix() + now.since(reading.at).as_secs();
-            Some((&known.member, theirs.checked_signed_diff(self.wall?.as_unix())?))
+            let theirs = reading.unix_time.as_unix() + now.since(reading.at).as_secs();
+            Some((&known.member, theirs.checked_signed_diff(self.unix_time?.as_unix())?))
         })
     }
 }

@@ -139,8 +139,8 @@ impl Machine {
         let missing = self.prepare_catch_up(purpose);
         let clock = messages.clock();
         self.handle_messages(source, messages, &mut reply);
-        if let Some((_, wall)) = clock {
-            self.record_clock(peer, sent, wall);
+        if let Some((_, unix_time)) = clock {
+            self.record_clock(peer, sent, unix_time);
         }
         if let Some(messages) = join_messages {
             self.handle_join_response(peer, messages);

@@ -88,11 +88,12 @@ impl Machine {
             reply.left = 0;
         }
         let clock = messages.clock().filter(|_| ours);
-        let clock = clock.and_then(|(seq, wall)| Some((self.probes.sent_at(seq, instance)?, wall)));
+        let clock = clock
+            .and_then(|(seq, unix_time)| Some((self.probes.sent_at(seq, instance)?, unix_time)));
         self.handle_messages(source, messages, &mut reply);
         // The messages may have introduced the sender.
-        if let Some((asked, wall)) = clock {
-            self.record_clock(instance, asked, wall);
+        if let Some((asked, unix_time)) = clock {
+            self.record_clock(instance, asked, unix_time);
         }
         self.send(reply);
     }
@@ -272,8 +273,8 @@ impl Machine {
 
     /// Adds this node's wall-clock time to a reply that has no messages yet.
     pub(super) fn start_with_clock(&self, reply: &mut PacketBuilder, seq: u64) {
-        if let Some(wall) = self.wall.filter(|_| reply.is_empty()) {
-            wire::put_clock(seq, wall, &mut reply.bytes);
+        if let Some(unix_time) = self.unix_time.filter(|_| reply.is_empty()) {
+            wire::put_clock(seq, unix_time, &mut reply.bytes);
         }
     }
 

@@ -243,7 +243,7 @@ pub struct Machine {
     pub(super) rng: Dice,
     pub(super) clock: Monotonic,
     /// The wall-clock time, which is only compared with that of other members.
-    pub(super) wall: Option<crate::basics::wall::Wall>,
+    pub(super) unix_time: Option<crate::basics::unix_time::UnixTime>,
     pub(super) timers: Agenda<Key>,
     pub(super) actions: VecDeque<Action>,
     pub(super) counts: Counts,
@@ -310,7 +310,7 @@ impl Machine {
             me,
             rng: seed.fork("gossip").roll(),
             clock: Monotonic::starting_at(now),
-            wall: None,
+            unix_time: None,
             timers: Agenda::new(),
             actions: VecDeque::new(),
             counts: Counts::default(),

@@ -8,8 +8,8 @@ use super::member::{Member, State};
 use super::page;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
+use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::{self, Cursor};
-use crate::basics::wall::Wall;
 use crate::routing::EndpointId;
 use bytes::{BufMut as _, BytesMut};
 
@@ -211,9 +211,9 @@ pub fn inside(bytes: &[u8]) -> Result<(InstanceId, Messages<'_>), Malformed> {
 }
 
 /// Appends a Clock message, for which the released [`Message`] has no variant.
-pub(super) fn put_clock(seq: u64, wall: Wall, out: &mut BytesMut) {
+pub(super) fn put_clock(seq: u64, unix_time: UnixTime, out: &mut BytesMut) {
     let mut payload = BytesMut::new();
-    payload.number(seq).number(wall.as_unix());
+    payload.number(seq).number(unix_time.as_unix());
     varint::put_text(out.byte(CLOCK), &payload);
 }
 
@@ -241,11 +241,11 @@ impl Iterator for Messages<'_> {
 
 impl Messages<'_> {
     /// Returns the sequence number and the time of the next message, if it is a valid Clock.
-    pub(super) fn clock(&self) -> Option<(u64, Wall)> {
+    pub(super) fn clock(&self) -> Option<(u64, UnixTime)> {
         let Self(mut cursor) = self.clone();
         cursor.byte().ok().filter(|kind| *kind == CLOCK)?;
         let mut payload = Cursor::new(cursor.text().ok()?);
-        Some((payload.number().ok()?, Wall::from_unix(payload.number().ok()?)))
+        Some((payload.number().ok()?, UnixTime::from_unix(payload.number().ok()?)))
     }
 
     fn one(&mut self) -> Result<Option<Message>, Malformed> {

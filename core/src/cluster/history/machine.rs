@@ -16,7 +16,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Timers;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{Kind, Record};
 use crate::interface::event::Event;
 use crate::routing::{AgentState, EndpointId, Target};
@@ -44,7 +44,7 @@ impl Default for Options {
 #[derive(Clone, Debug)]
 pub enum Input {
     /// The current wall-clock time.
-    Wall(Wall),
+    UnixTime(UnixTime),
     /// A worker has observed something.
     Observed(Observation),
     /// A record of one of the history's kinds was added or replaced.
@@ -77,7 +77,7 @@ pub enum Action {
         /// The record's value.
         value: Arc<[u8]>,
         /// When the record expires.
-        expires: Wall,
+        expires: UnixTime,
     },
     /// Send a request to the webhook's receiver.
     Deliver(Delivery),
@@ -128,7 +128,7 @@ enum Timer {
 
 impl History {
     /// Creates the history of the node `name` with the instance ID `me`. `unix_ms` is the wall-clock
-    /// time, which [`Input::Wall`] corrects if it is wrong.
+    /// time, which [`Input::UnixTime`] corrects if it is wrong.
     pub fn new(
         now: Instant,
         unix_ms: u64,
@@ -164,8 +164,8 @@ impl History {
     }
 
     /// Moves the estimate of the wall-clock time into the second that the driver reports.
-    fn set_wall(&mut self, wall: Wall) {
-        let (now, second) = (self.now(), wall.as_unix() * 1_000);
+    fn set_unix_time(&mut self, unix_time: UnixTime) {
+        let (now, second) = (self.now(), unix_time.as_unix() * 1_000);
         let elapsed = now.unix - self.epoch;
         self.epoch = now.unix.clamp(second, second + 999).saturating_sub(elapsed);
         if second > now.unix + millis(self.sweep_interval()) {
@@ -388,7 +388,7 @@ impl History {
             kind: Kind::NODE_HISTORY,
             key: format!("{prefix}/{:016x}", node.0),
             value: value.into(),
-            expires: Wall::from_unix(expires.div_ceil(1_000)),
+            expires: UnixTime::from_unix(expires.div_ceil(1_000)),
         });
     }
 
@@ -426,7 +426,7 @@ impl Machine for History {
     fn handle(&mut self, now: Instant, input: Input) {
         let now = self.clock.advance(now);
         match input {
-            Input::Wall(wall) => self.set_wall(wall),
+            Input::UnixTime(unix_time) => self.set_unix_time(unix_time),
             Input::Observed(observation) => self.observe(observation),
             Input::Record(record) => _ = self.receive(record),
             Input::Peer(node, state) => {

@@ -12,7 +12,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::{Dice, fnv1a, splitmix64};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::Kind;
 use crate::routing::{EndpointId, TenantFilter};
 
@@ -188,7 +188,7 @@ impl Store {
                     kind: kind_of(&endpoint),
                     key: endpoint.as_str().into(),
                     value,
-                    expires: Wall::from_unix(expires.div_ceil(1_000)),
+                    expires: UnixTime::from_unix(expires.div_ceil(1_000)),
                 });
             }
         }

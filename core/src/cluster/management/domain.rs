@@ -3,7 +3,7 @@
 
 use super::{Entry, Object};
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, NEVER};
 use serde::{Deserialize, Serialize};
 
@@ -94,7 +94,7 @@ impl Reach {
         }
         let key = reach_key(host).into_bytes();
         _ = match self {
-            Self::Never => records.delete_until(Kind::DOMAIN, &key, Wall::from_unix(0)),
+            Self::Never => records.delete_until(Kind::DOMAIN, &key, UnixTime::from_unix(0)),
             Self::Reached => records.put(Kind::DOMAIN, &key, b"reached", NEVER),
             Self::Lost => records.put(Kind::DOMAIN, &key, b"lost", NEVER),
         };

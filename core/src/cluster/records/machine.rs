@@ -8,7 +8,7 @@ use super::wire::{Page, Push, Request, Summary};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use core::ops::Bound;
 use thiserror::Error;
 
@@ -40,7 +40,7 @@ impl Options {
 #[derive(Debug)]
 pub enum Input {
     /// The current wall-clock time.
-    Wall(Wall),
+    UnixTime(UnixTime),
     /// A live peer advertises this summary.
     Advertised(InstanceId, Summary),
     /// A peer has died or left.
@@ -104,7 +104,7 @@ pub struct Machine {
     advertised: Option<Summary>,
     /// Whether this node has written a record since it last advertised a summary.
     has_written: bool,
-    wall: Wall,
+    unix_time: UnixTime,
     clock: Monotonic,
     actions: VecDeque<Action>,
 }
@@ -119,7 +119,7 @@ impl Machine {
             storage: None,
             advertised: None,
             has_written: false,
-            wall: Wall::from_unix(0),
+            unix_time: UnixTime::from_unix(0),
             clock: Monotonic::default(),
             actions: VecDeque::new(),
         }
@@ -153,7 +153,7 @@ impl Machine {
 
     /// Returns the value of a record, unless the record was deleted or has expired.
     pub fn get(&self, kind: Kind, key: &[u8]) -> Option<&[u8]> {
-        self.set.get(kind, key).filter(|record| record.expires > self.wall)?.value.as_deref()
+        self.set.get(kind, key).filter(|record| record.expires > self.unix_time)?.value.as_deref()
     }
 
     /// Iterates over the records of one kind, sorted by key, including tombstones and expired
@@ -200,8 +200,8 @@ impl Machine {
     }
 
     /// Returns the latest wall-clock time that the machine has received.
-    pub(crate) const fn wall(&self) -> Wall {
-        self.wall
+    pub(crate) const fn unix_time(&self) -> UnixTime {
+        self.unix_time
     }
 
     /// Returns the current sequence number and digest.
@@ -232,7 +232,7 @@ impl Machine {
         kind: Kind,
         key: &[u8],
         value: &[u8],
-        expires: Wall,
+        expires: UnixTime,
     ) -> Result<u64, WriteError> {
         self.write(kind, key, Some(value.into()), expires)
     }
@@ -240,7 +240,7 @@ impl Machine {
     /// Deletes a record, if it exists. Returns a sequence number like [`Self::put`].
     pub fn delete(&mut self, kind: Kind, key: &[u8]) -> Result<u64, WriteError> {
         // The tombstone must last as long as a copy of the record could.
-        let expires = self.set.get(kind, key).map_or(self.wall, |old| old.expires);
+        let expires = self.set.get(kind, key).map_or(self.unix_time, |old| old.expires);
         self.delete_until(kind, key, expires)
     }
 
@@ -250,7 +250,7 @@ impl Machine {
         &mut self,
         kind: Kind,
         key: &[u8],
-        expires: Wall,
+        expires: UnixTime,
     ) -> Result<u64, WriteError> {
         if self.set.get(kind, key).is_some_and(|old| old.value.is_some()) {
             return self.write(kind, key, None, expires);
@@ -263,10 +263,10 @@ impl Machine {
         kind: Kind,
         key: &[u8],
         value: Option<Arc<[u8]>>,
-        expires: Wall,
+        expires: UnixTime,
     ) -> Result<u64, WriteError> {
         let next = self.set.get(kind, key).map_or(0, |old| old.version + 1);
-        let version = next.max(self.wall.as_unix() * 1_000);
+        let version = next.max(self.unix_time.as_unix() * 1_000);
         if version >= VERSION_END {
             return Err(WriteError::VersionExhausted);
         }
@@ -306,7 +306,7 @@ impl Machine {
         kind: Kind,
         key: &[u8],
         value: &[u8],
-        expires: Wall,
+        expires: UnixTime,
     ) -> Result<u64, WriteError> {
         let record =
             Record { kind, key: key.into(), version: 0, expires, value: Some(value.into()) };
@@ -324,7 +324,7 @@ impl Machine {
     }
 
     fn merge(&mut self, record: Record, limit: usize) -> Merged {
-        let merged = self.set.merge(&record, self.wall, limit);
+        let merged = self.set.merge(&record, self.unix_time, limit);
         if merged == Merged::Changed {
             self.actions.push_back(Action::Changed(record));
         }
@@ -390,7 +390,7 @@ impl Machine {
         for record in records {
             // No limit applies, because dropping a stored record would lose it at the next
             // compaction.
-            self.set.merge(&record, self.wall, usize::MAX);
+            self.set.merge(&record, self.unix_time, usize::MAX);
         }
         // Report only the winning versions, so that a deleted record does not take effect briefly.
         self.actions.extend(self.set.after(0).map(|(_, record)| Action::Changed(record.clone())));
@@ -423,7 +423,7 @@ impl crate::Machine for Machine {
     fn handle(&mut self, now: Instant, input: Input) {
         let now = self.clock.advance(now);
         match input {
-            Input::Wall(wall) => self.wall = wall,
+            Input::UnixTime(unix_time) => self.unix_time = unix_time,
             Input::Advertised(peer, summary) => self.pulls.update_peer(peer, summary),
             Input::PeerGone(peer) => self.pulls.remove_peer(peer),
             Input::Pulled(peer, body) => self.receive_page(now, peer, body.as_deref()),

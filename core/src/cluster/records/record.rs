@@ -2,8 +2,8 @@
 
 use crate::basics::prelude::*;
 use crate::basics::seed::{fnv1a, splitmix64};
+use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::{self, Cursor};
-use crate::basics::wall::Wall;
 use crate::cluster::gossip::Malformed;
 
 /// The type of a record. Each kind has its own keys and its own size limit.
@@ -74,7 +74,7 @@ pub struct Record {
     /// The version, below 2^60. The highest version of a key wins.
     pub version: u64,
     /// When the record expires, or [`NEVER`].
-    pub expires: Wall,
+    pub expires: UnixTime,
     /// Up to [`VALUE_MAX`] bytes, or `None` for a tombstone, which marks the key as deleted.
     pub value: Option<Arc<[u8]>>,
 }
@@ -109,7 +109,7 @@ impl Record {
         let kind = Kind::new(from.byte()?).ok_or(Malformed)?;
         let (key, version, expires) = (from.text()?.into(), from.number()?, from.number()?);
         let value = if from.flag()? { Some(from.text()?.into()) } else { None };
-        let record = Self { kind, key, version, expires: Wall::from_unix(expires), value };
+        let record = Self { kind, key, version, expires: UnixTime::from_unix(expires), value };
         let valid = record.has_valid_size() && version < VERSION_END && expires <= NEVER.as_unix();
         if valid { Ok(record) } else { Err(Malformed) }
     }
@@ -128,7 +128,7 @@ impl Record {
         self.rank() > other.rank()
     }
 
-    fn rank(&self) -> (u64, bool, Wall, Option<&[u8]>) {
+    fn rank(&self) -> (u64, bool, UnixTime, Option<&[u8]>) {
         (self.version, self.value.is_none(), self.expires, self.value.as_deref())
     }
 
@@ -167,7 +167,7 @@ pub const KEY_MAX: usize = 1_024;
 /// The maximum size of a value, in bytes.
 pub const VALUE_MAX: usize = 64 << 10;
 /// The expiry time of a record that does not expire.
-pub const NEVER: Wall = Wall::from_unix(u64::MAX);
+pub const NEVER: UnixTime = UnixTime::from_unix(u64::MAX);
 /// The exclusive upper bound of versions.
 pub(super) const VERSION_END: u64 = 1 << 60;
 /// The approximate memory that a record needs in addition to its key and value. Counting it makes

@@ -6,7 +6,7 @@ use super::wire::Summary;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use core::ops::Bound;
 
 /// The winning version of every record, including tombstones and expired records.
@@ -26,7 +26,7 @@ pub(super) struct Set {
 #[derive(Debug, Default)]
 struct Index {
     by_key: SortedMap<Arc<[u8]>, u64>,
-    by_expiry: SortedSet<(Wall, Arc<[u8]>)>,
+    by_expiry: SortedSet<(UnixTime, Arc<[u8]>)>,
     cost: usize,
 }
 
@@ -87,7 +87,7 @@ impl Set {
 
     /// Stores `record` if it supersedes the current version, unless the cost of its kind would grow
     /// beyond its [multiple](Kind::limit) of `limit`.
-    pub(super) fn merge(&mut self, record: &Record, wall: Wall, limit: usize) -> Merged {
+    pub(super) fn merge(&mut self, record: &Record, unix_time: UnixTime, limit: usize) -> Merged {
         let (kind, key) = (record.kind, &record.key);
         if self.get(kind, key).is_some_and(|old| !record.supersedes(old)) {
             return Merged::Unchanged;
@@ -107,10 +107,10 @@ impl Set {
         // evict in the same order, so their digests still match.
         while self.cost(kind) + growth(self) > kind.limit(self.kind_bytes) {
             let first = self.kinds.get(&kind).and_then(|index| index.by_expiry.first());
-            let expired = first.filter(|(expires, _)| *expires <= wall).cloned();
+            let expired = first.filter(|(expires, _)| *expires <= unix_time).cloned();
             let is_next =
                 expired.as_ref().is_none_or(|first| (record.expires, key) < (first.0, &first.1));
-            if record.expires <= wall && is_next && self.get(kind, key).is_none() {
+            if record.expires <= unix_time && is_next && self.get(kind, key).is_none() {
                 return Merged::Unchanged;
             }
             let Some((_, expired)) = expired else { break };

@@ -37,7 +37,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Dice, Seed};
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::rules::{self, ConnectionOptions};
 use crate::protocols::http1::{Activity, framing, server::Request};
@@ -89,7 +89,7 @@ pub enum Input {
     Credit(StreamId, usize),
     /// Sets the wall-clock time, which is used for responses without a `Date` header. No `Date` is
     /// added before the first such input.
-    Wall(Wall),
+    Wall(UnixTime),
     /// Stops accepting requests, completes the open ones, and then closes the connection.
     Drain,
 }
@@ -137,7 +137,7 @@ pub struct Machine {
     /// The RNG that generates `Sec-WebSocket-Key` values.
     keys: Dice,
     /// The most recent wall-clock time received as an input, for the `Date` header.
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
 }
 
 impl Machine {
@@ -152,7 +152,7 @@ impl Machine {
             (settings::ENABLE_CONNECT_PROTOCOL, 1),
         ]);
         conn.replenish_window();
-        Self { conn, keys: seed.roll(), wall: None }
+        Self { conn, keys: seed.roll(), unix_time: None }
     }
 
     /// Returns the data that is waiting to be written to the socket.
@@ -386,8 +386,10 @@ impl Machine {
                 sender.field(name, value);
             }
         }
-        if let Some(wall) = self.wall.filter(|_| !interim && head.fields.get("date").is_none()) {
-            sender.field(b"date", format!("{wall}").as_bytes());
+        if let Some(unix_time) =
+            self.unix_time.filter(|_| !interim && head.fields.get("date").is_none())
+        {
+            sender.field(b"date", format!("{unix_time}").as_bytes());
         }
         sender.put_block(id, end);
     }
@@ -451,8 +453,8 @@ impl crate::Machine for Machine {
                 named = Some(stream);
                 Activity::Neither
             }
-            Input::Wall(wall) => {
-                self.wall = Some(wall);
+            Input::Wall(unix_time) => {
+                self.unix_time = Some(unix_time);
                 Activity::Neither
             }
             Input::Drain => {

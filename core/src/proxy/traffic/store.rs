@@ -10,7 +10,7 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::routing::{RouteKey, Routes, TenantFilter};
 use core::ops::Bound;
 
@@ -76,8 +76,9 @@ impl Store {
     }
 
     /// Aligns the steps with the first wall-clock time. Later jumps of that clock have no effect.
-    pub(crate) fn align(&mut self, now: Instant, wall: Wall) {
-        let phase = (wall.as_unix() + STEP_SECONDS - seconds(now) % STEP_SECONDS) % STEP_SECONDS;
+    pub(crate) fn align(&mut self, now: Instant, unix_time: UnixTime) {
+        let phase =
+            (unix_time.as_unix() + STEP_SECONDS - seconds(now) % STEP_SECONDS) % STEP_SECONDS;
         self.phase.get_or_insert(phase - phase % INTERVAL_SECONDS);
     }
 

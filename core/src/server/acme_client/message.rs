@@ -1,7 +1,7 @@
 //! The messages between the control plane and the ACME client.
 
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::challenges::HttpChallenges;
 use crate::cluster::records::WriteError;
 use crate::server::admin::RequestId;
@@ -32,7 +32,7 @@ pub enum ToAcme {
 #[derive(Clone)]
 pub enum CertificateUpdate {
     /// Write the ACME record with this key, value and expiry time, or delete it.
-    Write(Bytes, Option<Bytes>, Wall),
+    Write(Bytes, Option<Bytes>, UnixTime),
     /// Send [`ToAcme::Flushed`] with this ID once all earlier writes are on disk or have failed.
     Flush(u64),
     /// The last report includes the effect of this [`ToAcme::Renew`].

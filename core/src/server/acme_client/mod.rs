@@ -13,7 +13,7 @@ use super::snapshot::Snapshot;
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::{self, Challenge, Input, Manager, Method, Status, Wanted};
 use crate::cluster::challenges::{HttpChallenges, Zones};
 use crate::cluster::records::{Kind, WriteError};
@@ -39,7 +39,7 @@ pub struct AcmeClient {
     is_report_due: bool,
     /// The confirmations of requested renewals, which follow the next report.
     receipts: Vec<CertificateUpdate>,
-    wall: Wall,
+    unix_time: UnixTime,
     actions: VecDeque<Action>,
 }
 
@@ -86,7 +86,7 @@ impl AcmeClient {
     /// the stored certificates, so a driver that performs them before it accepts connections fails
     /// no handshake after a restart.
     pub fn new(
-        (now, wall): (Instant, Wall),
+        (now, unix_time): (Instant, UnixTime),
         manager: Manager,
         names: Names,
         ports: Vec<String>,
@@ -105,10 +105,10 @@ impl AcmeClient {
             reported: Arc::default(),
             is_report_due: true,
             receipts: Vec::new(),
-            wall,
+            unix_time,
             actions: VecDeque::new(),
         };
-        client.handle(now, Input::Wall(wall));
+        client.handle(now, Input::UnixTime(unix_time));
         for record in node.records().iter(Kind::ACME) {
             let value = node.records().get(Kind::ACME, &record.key).map(Bytes::copy_from_slice);
             client.handle(now, Input::Record { key: Bytes::copy_from_slice(&record.key), value });
@@ -123,8 +123,8 @@ impl AcmeClient {
 
     /// Handles the wall-clock time, or the result of a request or a command.
     pub fn handle(&mut self, now: Instant, input: Input) {
-        if let Input::Wall(wall) = input {
-            self.wall = wall;
+        if let Input::UnixTime(unix_time) = input {
+            self.unix_time = unix_time;
         }
         self.is_report_due = true;
         self.manager.handle(now, input);
@@ -256,15 +256,15 @@ impl AcmeClient {
             source: "acme".into(),
             ports: self.ports.clone(),
             challenge: Some(status.method.as_str().into()),
-            not_before: not_before.map(Wall::as_unix),
-            not_after: not_after.map(Wall::as_unix),
-            next_attempt: status.next_attempt.map(Wall::as_unix),
+            not_before: not_before.map(UnixTime::as_unix),
+            not_after: not_after.map(UnixTime::as_unix),
+            next_attempt: status.next_attempt.map(UnixTime::as_unix),
             ordering_node: status.ordering_node,
             failures: status.failures,
             last_error: status.last_error,
             renewal: status.renewal,
             ..Row::default()
         };
-        row.with_state_at(self.wall.as_unix())
+        row.with_state_at(self.unix_time.as_unix())
     }
 }

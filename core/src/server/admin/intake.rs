@@ -8,8 +8,8 @@ use crate::access::auth::principal::TokenError;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
+use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::narrow;
-use crate::basics::wall::Wall;
 use crate::cluster::management::token::is_credential;
 use crate::interface::host::Port;
 use crate::protocols::head::{Fields, ResponseHead};
@@ -61,9 +61,13 @@ impl Intake {
     }
 
     /// Returns the first step.
-    pub(in crate::server) fn start(&mut self, admission: &Admission, wall: Option<Wall>) -> Next {
+    pub(in crate::server) fn start(
+        &mut self,
+        admission: &Admission,
+        unix_time: Option<UnixTime>,
+    ) -> Next {
         let (head, is_admin) = (&self.request.head, self.port == Port::Admin);
-        let route = route(head, wall);
+        let route = route(head, unix_time);
         // Probes are exempt, because some load balancers send a name of their own as `Host`.
         let is_probe = matches!(route, Ok(Route::Health | Route::Ready));
         if is_admin && !is_probe && !admission.allows_admin_host(head) {
@@ -95,7 +99,7 @@ impl Intake {
         &mut self,
         now: Instant,
         decision: &Decision,
-        wall: Option<Wall>,
+        unix_time: Option<UnixTime>,
     ) -> Option<Next> {
         let Decision::Token((Port::Admin, token), access) = decision else { return None };
         if !matches!(&self.state, State::Verifying(own) if own == token) {
@@ -109,7 +113,9 @@ impl Intake {
             Err(TokenError::Other(reason)) => Err(*reason),
         };
         Some(match access {
-            Ok(access) => self.authorize(token, Caller::Holder(access.principal().clone()), wall),
+            Ok(access) => {
+                self.authorize(token, Caller::Holder(access.principal().clone()), unix_time)
+            }
             Err(Reason::Unauthenticated) if is_credential(token.as_bytes()) => {
                 refuse(Reason::Unauthenticated, INVALID_CREDENTIAL)
             }
@@ -140,7 +146,7 @@ impl Intake {
         Next::Verify(token)
     }
 
-    fn authorize(&mut self, token: &Token, caller: Caller, wall: Option<Wall>) -> Next {
+    fn authorize(&mut self, token: &Token, caller: Caller, unix_time: Option<UnixTime>) -> Next {
         let (head, is_tenant) = (&self.request.head, caller.tenant().is_some());
         if is_tenant {
             self.body_max = TENANT_BODY_MAX_BYTES;
@@ -156,7 +162,7 @@ impl Intake {
             let why = format!("this token is read-only, and changes require the scope {scope}");
             refuse(Reason::Forbidden, &why)
         } else if self.is_complete() {
-            let route = route(head, wall);
+            let route = route(head, unix_time);
             self.dispatch(route, caller)
         } else if self.content_length() > self.body_max {
             self.refuse_body()

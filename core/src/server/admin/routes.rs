@@ -7,7 +7,7 @@ use crate::access::auth::jwt::contains_jwt;
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::certificate_name;
 use crate::cluster::gossip::NodeId;
 use crate::protocols::head::{Fields, RequestHead};
@@ -122,15 +122,15 @@ struct Target<'a> {
     /// The segments that `{}` has matched.
     names: Vec<&'a str>,
     query: &'a str,
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
     /// Whether tenants may use the route. A query then has the parameter `tenant`.
     for_tenants: bool,
 }
 
 /// Determines the route of a request. Anybody may receive the error.
-pub(super) fn route(head: &RequestHead, wall: Option<Wall>) -> Result<Route, Reply> {
+pub(super) fn route(head: &RequestHead, unix_time: Option<UnixTime>) -> Result<Route, Reply> {
     let mut allowed = Vec::new();
-    for (method, parse, target) in matches(head, wall) {
+    for (method, parse, target) in matches(head, unix_time) {
         if has_method(head, method) {
             return parse(&target).map_err(|reason| answer::error_response(reason, ""));
         }
@@ -153,7 +153,7 @@ pub(super) fn is_for_tenants(head: &RequestHead) -> bool {
 /// Iterates over the routes for the path of a request, with their methods.
 fn matches(
     head: &RequestHead,
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
 ) -> impl Iterator<Item = (&'static str, Parser, Target<'_>)> {
     let text = core::str::from_utf8(head.target()).unwrap_or_default();
     let (path, query) = text.split_once('?').unwrap_or((text, ""));
@@ -162,7 +162,7 @@ fn matches(
         let found = rest.map(|rest| (rest, Vec::new()));
         let (rest, names) = found.or_else(|| Some(("", match_segments(pattern, path)?)))?;
         let for_tenants = allows_tenants(method, pattern);
-        Some((method, parse, Target { head, text, rest, names, query, wall, for_tenants }))
+        Some((method, parse, Target { head, text, rest, names, query, unix_time, for_tenants }))
     })
 }
 
@@ -324,10 +324,10 @@ fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
     if removes {
         return Ok(Route::Run(Operation::Revocations(Edit::Remove(of, name))));
     }
-    let Some(wall) = target.wall else {
+    let Some(unix_time) = target.unix_time else {
         return Ok(Route::Refuse(answer::error_response(Reason::Internal, "")));
     };
-    let at = u32::try_from(wall.as_unix()).unwrap_or(u32::MAX);
+    let at = u32::try_from(unix_time.as_unix()).unwrap_or(u32::MAX);
     // The workers first report the tunnels that the revocation affects.
     let mut query = StatusQuery::new(Query::Revoke(Revocation::lasting(of, name, at, lasts)));
     query.issuers = (of.has_issuer() && issuer.is_none()).then(BTreeSet::new);
@@ -366,7 +366,7 @@ mod tests {
         let mut fields = Fields::new();
         fields.push(b"accept", accept.as_bytes());
         let head = RequestHead::new(method, target.as_bytes(), fields);
-        let route = route(&head, Some(Wall::from_unix(0))).map_err(|reply| {
+        let route = route(&head, Some(UnixTime::from_unix(0))).map_err(|reply| {
             let is_sent = |reason: &Reason| answer::error_response(*reason, "").1 == reply.1;
             Reason::ALL.into_iter().find(is_sent).expect("a standard error")
         });

@@ -12,7 +12,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server as http1;
 use crate::protocols::http2::PREFACE;
@@ -327,8 +327,8 @@ impl Connection for Http1Connection {
         self.http.was_cut()
     }
 
-    fn wall(&mut self, _now: Instant, wall: Wall) {
-        self.feed(http1::Input::Wall(wall));
+    fn set_unix_time(&mut self, _now: Instant, unix_time: UnixTime) {
+        self.feed(http1::Input::Wall(unix_time));
     }
 
     fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {

@@ -12,7 +12,7 @@ use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::event;
 use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server::Request;
@@ -361,8 +361,8 @@ impl Connection for Http2Connection {
         self.http.was_cut()
     }
 
-    fn wall(&mut self, _now: Instant, wall: Wall) {
-        self.feed(http2::Input::Wall(wall));
+    fn set_unix_time(&mut self, _now: Instant, unix_time: UnixTime) {
+        self.feed(http2::Input::Wall(unix_time));
     }
 
     fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {

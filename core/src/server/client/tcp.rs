@@ -13,7 +13,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::host::{ConnectionInfo, Event, Port};
 use crate::interface::log_event::LogEvent;
 use crate::protocols::head::{Fields, ResponseHead};
@@ -49,7 +49,7 @@ pub(in crate::server) struct TcpConnection {
     resumption: Resumption,
     /// Whether the node has stopped listening, so that a resumable connection must move.
     must_move: bool,
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
 }
 
 impl TcpConnection {
@@ -106,7 +106,7 @@ impl TcpConnection {
             postgres: None,
             resumption,
             must_move: false,
-            wall: None,
+            unix_time: None,
         }
     }
 
@@ -321,8 +321,8 @@ impl TcpConnection {
     }
 
     fn write_head(&mut self, head: &ResponseHead, connection: &[u8]) {
-        let wall = self.wall.filter(|_| head.status.as_u16() >= 400);
-        let date = wall.map(|wall| format!("Date: {wall}\r\n")).unwrap_or_default();
+        let unix_time = self.unix_time.filter(|_| head.status.as_u16() >= 400);
+        let date = unix_time.map(|unix_time| format!("Date: {unix_time}\r\n")).unwrap_or_default();
         if let Some(outbox) = self.stream.preamble() {
             put_response(outbox, head, |_| true, &[date.as_bytes(), connection]);
         }
@@ -431,8 +431,8 @@ impl Connection for TcpConnection {
         self.stream.was_cut()
     }
 
-    fn wall(&mut self, _now: Instant, wall: Wall) {
-        self.wall = Some(wall);
+    fn set_unix_time(&mut self, _now: Instant, unix_time: UnixTime) {
+        self.unix_time = Some(unix_time);
     }
 
     fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {

@@ -170,7 +170,8 @@ impl Checker {
             return false;
         }
         let blocked = domains.holder(host).is_some();
-        let new = Claim { proven: (!blocked).then(|| records.wall().as_unix()), blocked, ..*claim };
+        let new =
+            Claim { proven: (!blocked).then(|| records.unix_time().as_unix()), blocked, ..*claim };
         if core::mem::replace(claim, new) == new {
             return false;
         }

@@ -2,7 +2,7 @@
 
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::Change;
 use crate::cluster::records::{self, Kind, Record};
 
@@ -61,7 +61,7 @@ pub(super) fn append(
     let key = format!("{position:016x}{writer:08x}/{}", change.tenant.as_deref().unwrap_or(""));
     // All entries count as expired, so that they can be evicted once their budget is full.
     let value = serde_json::to_vec(change).ok()?;
-    records.put(Kind::AUDIT, key.as_bytes(), &value, Wall::from_unix(0)).ok()?;
+    records.put(Kind::AUDIT, key.as_bytes(), &value, UnixTime::from_unix(0)).ok()?;
     records.record(Kind::AUDIT, key.as_bytes()).cloned()
 }
 

@@ -7,7 +7,7 @@ use super::filter::Filter;
 use super::transaction::common;
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::certificate_name;
 use crate::cluster::api::management as api;
 use crate::cluster::management::domain::{Claim, Reach, challenge_subject, claim_key, split_key};
@@ -131,7 +131,7 @@ pub(super) fn erase(tx: &mut Transaction<'_>, tenant: &str) {
     let claims = domains.after("").filter(|key| split_key(key).1 == Some(tenant));
     for key in domains.of_tenant(tenant).chain(claims).collect::<BTreeSet<_>>() {
         let (host, claimant) = split_key(key);
-        let expires = claimant.map_or(NEVER, |_| Wall::from_unix(0));
+        let expires = claimant.map_or(NEVER, |_| UnixTime::from_unix(0));
         _ = tx.write(key, &mut read(tx, key).retired(), None, expires);
         if domains.holder(host) == Some(key) {
             Reach::forget(tx.records, host);

@@ -6,7 +6,7 @@
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::management::Registry;
 use crate::cluster::records::{self, Kind};
 use crate::routing::Peers;
@@ -73,7 +73,7 @@ impl LastUse {
         if self.write_due.take_if(|due| *due <= now).is_none() {
             return;
         }
-        let (InstanceId(me), unix) = (nodes.0, records.wall().as_unix());
+        let (InstanceId(me), unix) = (nodes.0, records.unix_time().as_unix());
         for (key, age) in core::iter::from_fn(|| self.unchecked.pop_first()).take(BATCH_MAX) {
             let holder = self.held.contains(&key).then_some(me);
             let new = Stored { time: unix.saturating_sub(age), holder };
@@ -85,7 +85,7 @@ impl LastUse {
             };
             if is_due && registry.credentials.get(&key).is_some() {
                 let value = serde_json::to_vec(&new).expect("numbers can be serialized");
-                let expires = Wall::from_unix(unix + RETENTION_SECONDS);
+                let expires = UnixTime::from_unix(unix + RETENTION_SECONDS);
                 // If the kind is full, the next use tries again.
                 _ = records.put(Kind::USAGE, record_key(&key).as_bytes(), &value, expires);
             }
@@ -129,7 +129,7 @@ pub(super) fn read(
 
 /// Frees the record of a deleted credential for eviction.
 pub(super) fn erase(records: &mut records::Machine, key: &str) {
-    _ = records.delete_until(Kind::USAGE, record_key(key).as_bytes(), Wall::from_unix(0));
+    _ = records.delete_until(Kind::USAGE, record_key(key).as_bytes(), UnixTime::from_unix(0));
 }
 
 fn record_key(credential: &str) -> String {

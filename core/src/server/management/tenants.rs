@@ -6,7 +6,7 @@ use super::transaction::common;
 use super::{Error, Output, Transaction, last_use};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management as api;
 use crate::cluster::management::port::ranges;
 use crate::cluster::management::{
@@ -195,7 +195,7 @@ fn keys<'a>(records: impl Iterator<Item = &'a Record>) -> Vec<String> {
 pub(super) fn erase<T: Object>(tx: &mut Transaction<'_>, keys: &[String], generation: u32) {
     for key in keys {
         let mut entry = Entry::<T> { generation, ..Entry::read(tx.records, key) };
-        _ = tx.write(key, &mut entry, None, Wall::from_unix(0));
+        _ = tx.write(key, &mut entry, None, UnixTime::from_unix(0));
     }
 }
 

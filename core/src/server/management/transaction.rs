@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::{Dice, fnv1a};
 use crate::basics::sorted_set::SortedSet;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::{Change, Common};
 use crate::cluster::management::{Entry, Index, Object, Registry, epoch, grants, owner};
 use crate::cluster::records::{self, Kind, NEVER, Record};
@@ -272,7 +272,7 @@ impl<'a> Transaction<'a> {
         key: &str,
         entry: &mut Entry<T>,
         object: Option<T>,
-        expires: Wall,
+        expires: UnixTime,
     ) -> Result<(), Error> {
         let unix = self.request.unix;
         if object.is_none() {
@@ -298,7 +298,7 @@ impl<'a> Transaction<'a> {
         &mut self,
         key: &str,
         entry: &mut Entry<T>,
-        expires: Wall,
+        expires: UnixTime,
     ) -> Result<(), Error> {
         entry.seen.advance(self.writer);
         let value = entry.encode();

@@ -5,8 +5,8 @@ use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
+use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::{narrow, wide};
-use crate::basics::wall::Wall;
 use crate::cluster::api::management::Usage;
 use crate::cluster::management::{tenant_name, usage};
 use crate::cluster::records::{Kind, Record};
@@ -34,7 +34,7 @@ struct Query {
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let query = Query::parse(tx)?;
     let Coverage { open_day, mut gaps } = Coverage::of(tx);
-    let (year, month, day) = Wall::from_unix(open_day * usage::DAY_SECONDS).date();
+    let (year, month, day) = UnixTime::from_unix(open_day * usage::DAY_SECONDS).date();
     let final_before = format!("{year:04}-{month:02}-{day:02}");
     if query.to < final_before {
         gaps.clear();
@@ -103,7 +103,7 @@ impl Query {
         }
         tenant.iter().try_for_each(|name| tx.require_owner(name))?;
         let tenant = tx.tenant().map(String::from).or(tenant);
-        let from = from.max(usage::oldest_month(Wall::from_unix(tx.request.unix)));
+        let from = from.max(usage::oldest_month(UnixTime::from_unix(tx.request.unix)));
         Ok(Self { tenant, is_monthly, from, to, after, limit, is_csv, requires_final })
     }
 

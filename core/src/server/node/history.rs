@@ -3,7 +3,7 @@
 use super::Node;
 use crate::basics::machine::Machine as _;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::gossip::{Member, State};
 use crate::cluster::history::{Action, History, Input, PeerState};
 use crate::cluster::records::Kind;
@@ -26,12 +26,12 @@ impl Node {
 
     /// Passes the wall-clock time to the history. If the clock has gone back from `before`, also
     /// passes the records that only seemed expired, because the history may have ignored them.
-    pub(super) fn set_history_time(&mut self, before: Wall, wall: Wall) {
-        self.send_to_history(Input::Wall(wall));
-        let Some(history) = self.history.as_mut().filter(|_| wall < before) else { return };
+    pub(super) fn set_history_time(&mut self, before: UnixTime, unix_time: UnixTime) {
+        self.send_to_history(Input::UnixTime(unix_time));
+        let Some(history) = self.history.as_mut().filter(|_| unix_time < before) else { return };
         let kinds = Kind::ENDPOINT_HISTORY.into_iter().chain([Kind::NODE_HISTORY]);
         let records = kinds.flat_map(|kind| self.records.iter(kind));
-        for record in records.filter(|it| wall < it.expires && it.expires <= before) {
+        for record in records.filter(|it| unix_time < it.expires && it.expires <= before) {
             history.handle(self.clock.now(), Input::Record(record.clone()));
         }
     }

@@ -471,17 +471,17 @@ impl Machine for Node {
         if self.lifecycle.is_over() {
             return;
         }
-        if let Input::Wall(wall) = input {
-            self.traffic.align(now, wall);
-            let before = self.records.wall();
-            self.send_to_records(records::Input::Wall(wall));
-            self.set_history_time(before, wall);
+        if let Input::Wall(unix_time) = input {
+            self.traffic.align(now, unix_time);
+            let before = self.records.unix_time();
+            self.send_to_records(records::Input::UnixTime(unix_time));
+            self.set_history_time(before, unix_time);
             if let Some(Cluster { gossip, .. }) = &mut self.cluster {
-                gossip.set_wall(wall);
+                gossip.set_unix_time(unix_time);
                 let clocks = Clocks::new(now, &self.config.node_id, Some(gossip));
                 self.skew_log.update(now, &clocks, &mut self.events);
             }
-            let unix = wall.as_unix().saturating_add_signed(self.clocks().correction());
+            let unix = unix_time.as_unix().saturating_add_signed(self.clocks().correction());
             self.send_to_revocations(RevocationsInput::Time(unix));
         } else if let Input::Letter(message) = input {
             let Message::Node(message) = message else { return message.misaddressed() };

@@ -3,7 +3,7 @@
 use super::Node;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::management::PortIndex;
 use crate::cluster::management::port::{Failures, failures_key};
 use crate::cluster::records::{Kind, NEVER, Record};
@@ -27,7 +27,7 @@ impl Node {
         let stale: Vec<_> =
             all.filter(|it| !live.contains(it.as_str())).map(|it| failures_key(it)).collect();
         for key in stale {
-            _ = self.records.delete_until(Kind::PORT, key.as_bytes(), Wall::from_unix(0));
+            _ = self.records.delete_until(Kind::PORT, key.as_bytes(), UnixTime::from_unix(0));
         }
         self.write_port_failures();
         self.pump_records();
@@ -47,7 +47,7 @@ impl Node {
         if self.records.get(Kind::PORT, &key) != value.as_deref() {
             _ = match value {
                 Some(value) => self.records.put(Kind::PORT, &key, &value, NEVER),
-                None => self.records.delete_until(Kind::PORT, &key, Wall::from_unix(0)),
+                None => self.records.delete_until(Kind::PORT, &key, UnixTime::from_unix(0)),
             };
         }
     }

@@ -56,7 +56,7 @@ impl Node {
     }
 
     pub(super) fn count_traffic(&mut self, now: Instant, batch: Batch) {
-        self.ledger.add(now, self.records.wall(), &batch, &self.snapshot.registry);
+        self.ledger.add(now, self.records.unix_time(), &batch, &self.snapshot.registry);
         self.traffic.add(now, batch, &self.routes);
         if self.ledger.deadline().is_some() {
             self.tick_usage(now);
@@ -83,7 +83,7 @@ impl Node {
         let is_needed = self.records.shares_secrets()
             && kinds.iter().any(|it| self.records.iter(*it).next().is_some());
         let me = self.gossip().filter(|_| is_needed)?.me();
-        let day = self.ledger.open_day(self.records.wall());
+        let day = self.ledger.open_day(self.records.unix_time());
         Some(Watermark { node: me.id.as_str().into(), address: me.addr.to_string(), day })
     }
 

@@ -18,7 +18,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::history::{Cause, TunnelChange};
 use crate::interface::host::{Event, Fault, Port};
 use crate::interface::log_event::LogEvent;
@@ -486,9 +486,9 @@ impl Connection for AgentConnection {
         token.into_iter().collect()
     }
 
-    fn wall(&mut self, now: Instant, wall: Wall) {
+    fn set_unix_time(&mut self, now: Instant, unix_time: UnixTime) {
         if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.wall(now, wall);
+            handshake.set_unix_time(now, unix_time);
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::gossip::CONSULT_MAX;
 use crate::interface::host;
 use crate::protocols::head::ResponseHead;
@@ -76,8 +76,8 @@ impl ServerHandshake {
     }
 
     /// Sets the wall-clock time.
-    pub(super) fn wall(&mut self, now: Instant, wall: Wall) {
-        self.http.handle(now, http1::Input::Wall(wall));
+    pub(super) fn set_unix_time(&mut self, now: Instant, unix_time: UnixTime) {
+        self.http.handle(now, http1::Input::Wall(unix_time));
     }
 
     /// Stops accepting requests on the connection.

@@ -176,7 +176,7 @@ impl Worker {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
         let goes =
-            entry.updated(now, self.wall, &self.snapshot).placed(now, call.serial, placement);
+            entry.updated(now, self.unix_time, &self.snapshot).placed(now, call.serial, placement);
         self.conns.touch(call.conn);
         goes
     }
@@ -262,7 +262,11 @@ impl Worker {
             remainder.on_callee_event(&event);
             self.forward_remainder(call, remainder);
         } else if let Some(entry) = self.conns.get_mut(call.conn) {
-            entry.updated(now, self.wall, &self.snapshot).callee_event(now, call.serial, event);
+            entry.updated(now, self.unix_time, &self.snapshot).callee_event(
+                now,
+                call.serial,
+                event,
+            );
             self.conns.touch(call.conn);
         }
     }

@@ -3,7 +3,7 @@
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::host::{self, Interest};
 use crate::server::admin::AdminConnection;
 use crate::server::client::{http1::Http1Connection, http2::Http2Connection, tcp::TcpConnection};
@@ -121,7 +121,7 @@ pub(super) struct Entry {
     /// The role under which the worker currently counts the connection.
     pub(super) counted: Option<Role>,
     /// The wall-clock time last passed to the connection.
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
     /// The serial number of the registry last passed to the connection.
     registry: u64,
     /// The earliest deadline that the timer queue holds for the connection.
@@ -150,13 +150,13 @@ impl Entry {
     /// Wraps a new connection, for which no interest has been reported to the driver yet.
     pub(super) fn new(kind: Kind) -> Self {
         let (interest, quota_state) = (Interest::default(), QuotaState::default());
-        let (counted, wall, due, last_io) = (None, None, None, Instant::ZERO);
+        let (counted, unix_time, due, last_io) = (None, None, None, Instant::ZERO);
         Self {
             kind,
             interest,
             touched: false,
             counted,
-            wall,
+            unix_time,
             registry: 0,
             due,
             quota_state,
@@ -167,7 +167,7 @@ impl Entry {
     /// Converts an HTTP/1 client connection to another kind of client connection.
     pub(super) fn convert(self, convert: impl FnOnce(Http1Connection) -> Kind) -> Self {
         let kind = if let Kind::Http1(client) = self.kind { convert(*client) } else { self.kind };
-        Self { kind, wall: None, ..self }
+        Self { kind, unix_time: None, ..self }
     }
 
     /// Returns the connection as a trait object.
@@ -218,14 +218,15 @@ impl Entry {
     pub(super) fn updated(
         &mut self,
         now: Instant,
-        wall: Option<Wall>,
+        unix_time: Option<UnixTime>,
         snapshot: &Arc<Snapshot>,
     ) -> &mut dyn Connection {
         self.update_registry(snapshot);
-        let changed = wall.filter(|_| core::mem::replace(&mut self.wall, wall) != wall);
+        let changed =
+            unix_time.filter(|_| core::mem::replace(&mut self.unix_time, unix_time) != unix_time);
         let connection = self.connection_mut();
-        if let Some(wall) = changed {
-            connection.wall(now, wall);
+        if let Some(unix_time) = changed {
+            connection.set_unix_time(now, unix_time);
         }
         connection
     }

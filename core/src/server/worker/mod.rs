@@ -47,7 +47,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::interface::event::{self, Events};
 use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice, Port};
@@ -107,7 +107,7 @@ pub struct Worker {
     events: Events,
     clock: Monotonic,
     /// The latest wall-clock time from the driver, if any.
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
     seed: Seed,
     dice: Dice,
     /// The RNG that selects agents to move when rebalancing, and connections to shed.
@@ -173,7 +173,7 @@ impl Worker {
             actions: VecDeque::new(),
             events: Events::default(),
             clock: Monotonic::starting_at(now),
-            wall: None,
+            unix_time: None,
             dice: seed.fork("dice").roll(),
             rebalance_dice: seed.fork("lots").roll(),
             authorizer: Authorizer::new(&seed),
@@ -277,7 +277,7 @@ impl Worker {
         if let Some(entry) = self.conns.get_mut(conn)
             && entry.quota_state != QuotaState::Pending
         {
-            entry.updated(now, self.wall, &self.snapshot).start(now);
+            entry.updated(now, self.unix_time, &self.snapshot).start(now);
         }
         self.conns.touch(conn);
     }
@@ -299,7 +299,7 @@ impl Worker {
             }
             let now = self.clock.now();
             entry.last_io = now;
-            entry.updated(now, self.wall, &self.snapshot).event(now, event);
+            entry.updated(now, self.unix_time, &self.snapshot).event(now, event);
             if entry.counted != Some(entry.connection().role()) {
                 self.count(conn);
             }
@@ -316,16 +316,16 @@ impl Worker {
     fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
         let now = self.clock.now();
         if let Some(entry) = self.conns.get_mut(conn) {
-            act(entry.updated(now, self.wall, &self.snapshot), now);
+            act(entry.updated(now, self.unix_time, &self.snapshot), now);
             self.conns.touch(conn);
         }
     }
 
     /// Calls the authorizer with the parts of the worker that it uses.
     fn authorize(&mut self, act: impl FnOnce(&mut Authorizer, &mut Context<'_>)) {
-        let Self { id, conns, actions, snapshot, config, wall, ready, .. } = self;
-        let (worker, now, wall, is_ready) = (*id, self.clock.now(), *wall, *ready);
-        let mut cx = Context { worker, now, wall, is_ready, snapshot, config, conns, actions };
+        let Self { id, conns, actions, snapshot, config, unix_time, ready, .. } = self;
+        let (worker, now, unix_time, is_ready) = (*id, self.clock.now(), *unix_time, *ready);
+        let mut cx = Context { worker, now, unix_time, is_ready, snapshot, config, conns, actions };
         act(&mut self.authorizer, &mut cx);
     }
 
@@ -335,7 +335,7 @@ impl Worker {
     }
 
     fn unix_time(&self) -> u64 {
-        self.wall.map_or(0, Wall::as_unix)
+        self.unix_time.map_or(0, UnixTime::as_unix)
     }
 
     /// Serves the next connection that is scheduled for polling, or else the shaper. Returns
@@ -422,8 +422,8 @@ impl Machine for Worker {
             }
             Input::Letter(Message::Worker(message)) => self.receive(message),
             Input::Letter(message) => message.misaddressed(),
-            Input::Wall(wall) => {
-                self.wall = Some(wall);
+            Input::Wall(unix_time) => {
+                self.unix_time = Some(unix_time);
                 self.sweep_registries(now);
             }
             Input::Unlistened(port) => self.listening &= port != Port::Proxy,
@@ -444,7 +444,7 @@ impl Machine for Worker {
         while let Some(conn) = self.agenda.pop(now) {
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.due = None;
-                entry.updated(now, self.wall, &self.snapshot).tick(now);
+                entry.updated(now, self.unix_time, &self.snapshot).tick(now);
                 self.conns.touch(conn);
             }
         }

@@ -8,7 +8,7 @@ use crate::kernel::{MachineId, ProcessId};
 use pico_core::host::{Host, Port};
 use pico_core::id::ConnId;
 use pico_core::log_event::LogEvent;
-use pico_core::{Instant, Wall};
+use pico_core::{Instant, UnixTime};
 
 impl World {
     /// Returns the current simulation time.
@@ -70,7 +70,7 @@ impl World {
     }
 
     /// Returns the current time on the wall clock of a process's host.
-    pub fn wall(&self, process: ProcessId) -> Wall {
+    pub fn unix_time(&self, process: ProcessId) -> UnixTime {
         self.plan.wall_clock(self.processes[process.0].member).read(self.now)
     }
 

@@ -30,7 +30,7 @@ use pico_core::node::{
 };
 use pico_core::rpc::StreamEvent;
 use pico_core::server::{Membership, Settings};
-use pico_core::{Instant, Machine as _, Reason, Seed, Wall};
+use pico_core::{Instant, Machine as _, Reason, Seed, UnixTime};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -174,7 +174,7 @@ impl Rig {
 
     /// Gives the node empty storage, whose writes the test must answer.
     pub fn with_storage(self) -> Self {
-        let empty = StoredState::new(Wall::from_unix(0), Vec::new(), Vec::new());
+        let empty = StoredState::new(UnixTime::from_unix(0), Vec::new(), Vec::new());
         self.reconfigured(|node| node.storage = Some(empty))
     }
 
@@ -339,8 +339,8 @@ impl Rig {
     }
 
     pub fn input(&mut self, worker: usize, input: Input<Message>) {
-        if let Input::Wall(wall) = input {
-            self.unix = wall.as_unix();
+        if let Input::Wall(unix_time) = input {
+            self.unix = unix_time.as_unix();
         }
         self.workers[worker].handle(self.now, input);
         self.settle();

@@ -2,7 +2,7 @@
 
 use crate::server::kit::{Agent, At, Cluster, Rig, instance_id};
 use data_encoding::BASE64URL_NOPAD;
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules};
 use pico_core::head::RequestHead;
@@ -94,7 +94,7 @@ impl World {
     pub(super) fn jump(&mut self, seconds: u64) {
         self.unix += seconds;
         for node in &mut self.cluster.nodes {
-            node.input(0, Input::Wall(Wall::from_unix(self.unix)));
+            node.input(0, Input::Wall(UnixTime::from_unix(self.unix)));
         }
     }
 

@@ -3,7 +3,7 @@
 
 use crate::driver::process;
 use crate::sys::clock::Clock;
-use pico_core::Wall;
+use pico_core::UnixTime;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Access, Authentication, EndpointRule, Rule};
 use pico_core::internal::agent::PrivateLink;
@@ -82,7 +82,7 @@ impl Gates {
             let secret = self.secrets.get(&rule.endpoint).expect("`add` generates the secret");
             // Round up, because `created` is rounded down.
             let expires = secret.created.saturating_add(lifetime.as_secs()).saturating_add(1);
-            let link = PrivateLink::new(&secret.random, Wall::from_unix(expires));
+            let link = PrivateLink::new(&secret.random, UnixTime::from_unix(expires));
             rule.authentication = Authentication::Link(link.into());
         } else if !matches!(rule.authentication, Authentication::Login(_)) {
             rule.authentication = part.authentication;

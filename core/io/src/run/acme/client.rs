@@ -79,7 +79,13 @@ impl Client {
         let ports = server.tls_ports.iter().filter(|port| settings.ports.contains(&port.port()));
         let ports = ports.map(|port| port.name().into()).collect();
         let mut client = Self {
-            machine: AcmeClient::new((clock.now(), Clock::wall()), manager, names, ports, node),
+            machine: AcmeClient::new(
+                (clock.now(), Clock::unix_time()),
+                manager,
+                names,
+                ports,
+                node,
+            ),
             clock,
             requests: Arc::new(Requests::new::<P>(settings.root_cas.clone())),
             installed: BTreeMap::new(),
@@ -96,7 +102,7 @@ impl Client {
         loop {
             let wait = self.machine.manager().deadline().map(|due| due.since(self.clock.now()));
             let first = events.recv_timeout(wait.unwrap_or(WAKE_INTERVAL).min(WAKE_INTERVAL));
-            self.handle(Input::Wall(Clock::wall()));
+            self.handle(Input::UnixTime(Clock::unix_time()));
             for event in first.into_iter().chain(events.try_iter()) {
                 match event {
                     Event::Node(message) => self.machine.receive(self.clock.now(), message),

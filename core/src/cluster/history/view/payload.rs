@@ -1,7 +1,7 @@
 //! The request body of the webhook.
 
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::history::Who;
 use crate::cluster::history::entry::Kind;
 use crate::cluster::history::log::Log;
@@ -45,7 +45,7 @@ pub(in crate::cluster::history) fn webhook_body(
         (Some(_), _) => entry.last.abs_diff(at),
         (None, end) => end.map_or(Millis::MAX, |(end, _)| end.abs_diff(at)),
     });
-    let (year, month, day) = Wall::from_unix(at / 1_000).date();
+    let (year, month, day) = UnixTime::from_unix(at / 1_000).date();
     let (hour, minute, second) = (at / 3_600_000 % 24, at / 60_000 % 60, at / 1_000 % 60);
     let body = Body {
         id,

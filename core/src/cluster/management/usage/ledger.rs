@@ -4,8 +4,8 @@ use super::{DAY_SECONDS, Page, RETENTION_MONTHS, Watermark, prefix};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
+use crate::basics::unix_time::UnixTime;
 use crate::basics::varint::wide;
-use crate::basics::wall::Wall;
 use crate::cluster::management::{Registry, epoch};
 use crate::cluster::records::{self, Kind, WriteError};
 use crate::proxy::traffic::{Batch, Totals};
@@ -42,12 +42,18 @@ impl Ledger {
     }
 
     /// Adds the traffic of tenants that a worker has reported.
-    pub(crate) fn add(&mut self, now: Instant, wall: Wall, batch: &Batch, registry: &Registry) {
+    pub(crate) fn add(
+        &mut self,
+        now: Instant,
+        unix_time: UnixTime,
+        batch: &Batch,
+        registry: &Registry,
+    ) {
         self.next_step = self.next_step.max(now);
         for (key, totals) in batch.usage() {
             let name = key.id.tenant_name();
             if let Some(tenant) = registry.tenant(name) {
-                let day = wall.as_unix() / DAY_SECONDS;
+                let day = unix_time.as_unix() / DAY_SECONDS;
                 let account = Account { day, tenant: name.into(), epoch: tenant.epoch };
                 self.next_round.entry(account).or_default().add(totals);
             }
@@ -91,9 +97,9 @@ impl Ledger {
     }
 
     /// Returns the first day to which this node can still add usage.
-    pub(crate) fn open_day(&self, wall: Wall) -> u64 {
+    pub(crate) fn open_day(&self, unix_time: UnixTime) -> u64 {
         let oldest = self.round.keys().take(1).chain(self.next_round.keys().take(1));
-        oldest.fold(wall.as_unix() / DAY_SECONDS, |day, account| day.min(account.day))
+        oldest.fold(unix_time.as_unix() / DAY_SECONDS, |day, account| day.min(account.day))
     }
 
     /// Returns whether some usage did not fit into the records.
@@ -131,9 +137,9 @@ impl Account {
         totals: Totals,
         records: &mut records::Machine,
     ) -> Result<u64, WriteError> {
-        let (year, month, day) = Wall::from_unix(self.day * DAY_SECONDS).date();
+        let (year, month, day) = UnixTime::from_unix(self.day * DAY_SECONDS).date();
         let first_day = self.day + 1 - day;
-        let expires = Wall::from_unix((first_day + (RETENTION_MONTHS + 1) * 31) * DAY_SECONDS);
+        let expires = UnixTime::from_unix((first_day + (RETENTION_MONTHS + 1) * 31) * DAY_SECONDS);
         let prefix = prefix(&self.tenant, self.epoch);
         let found = (0..=u16::MAX).find_map(|number| {
             let key = format!("{prefix}{year:04}-{month:02}/{number}");
@@ -191,7 +197,7 @@ mod tests {
         let mut records = records::Machine::new(options);
         ledger.flush(&registry, &mut records);
         assert!(ledger.is_full());
-        records.delete_until(Kind::USAGE, b"t0/0/2024-10/0", Wall::from_unix(0)).unwrap();
+        records.delete_until(Kind::USAGE, b"t0/0/2024-10/0", UnixTime::from_unix(0)).unwrap();
         assert_eq!(ledger.flush(&registry, &mut records), 1);
         assert!(!ledger.is_full() && records.get(Kind::USAGE, b"t2/0/2024-10/0").is_some());
     }

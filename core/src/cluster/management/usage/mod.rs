@@ -11,7 +11,7 @@ pub(crate) use watermark::Watermark;
 use super::{Registry, epoch};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, Record};
 use crate::proxy::traffic::Totals;
 use page::Page;
@@ -37,9 +37,9 @@ pub(crate) fn by_day(
     days
 }
 
-/// Returns the first month (`YYYY-MM`) that is still retained at the time `wall`.
-pub(crate) fn oldest_month(wall: Wall) -> String {
-    let (year, month, _) = wall.date();
+/// Returns the first month (`YYYY-MM`) that is still retained at the time `unix_time`.
+pub(crate) fn oldest_month(unix_time: UnixTime) -> String {
+    let (year, month, _) = unix_time.date();
     let months = year * 12 + month - 1 - RETENTION_MONTHS;
     format!("{:04}-{:02}", months / 12, months % 12 + 1)
 }
@@ -61,7 +61,7 @@ pub(crate) fn erase_void(changed: &Record, registry: &Registry, records: &mut re
     };
     for record in void {
         // The epoch hides a copy that returns, so the tombstone can be evicted at any time.
-        _ = records.delete_until(Kind::USAGE, &record.key, Wall::from_unix(0));
+        _ = records.delete_until(Kind::USAGE, &record.key, UnixTime::from_unix(0));
     }
 }
 

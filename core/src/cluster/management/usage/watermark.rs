@@ -4,7 +4,7 @@
 
 use super::DAY_SECONDS;
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, Record};
 use serde::{Deserialize, Serialize};
 
@@ -28,7 +28,7 @@ impl Watermark {
     /// Deletes the expired watermarks, whose nodes count as lost.
     pub(super) fn prune(records: &mut records::Machine) {
         let all = records.with_prefix(Kind::USAGE, PREFIX.into(), "");
-        let expired: Vec<_> = all.filter(|it| it.expires <= records.wall()).cloned().collect();
+        let expired: Vec<_> = all.filter(|it| it.expires <= records.unix_time()).cloned().collect();
         for record in expired {
             _ = records.delete(Kind::USAGE, &record.key);
         }
@@ -43,9 +43,9 @@ impl Watermark {
         let key = format!("{PREFIX}{}", self.address).into_bytes();
         let value = serde_json::to_vec(self).expect("strings and numbers can be serialized");
         if records.get(Kind::USAGE, &key) != Some(&value[..]) {
-            let expires = (records.wall().as_unix() / DAY_SECONDS + 2) * DAY_SECONDS;
+            let expires = (records.unix_time().as_unix() / DAY_SECONDS + 2) * DAY_SECONDS;
             // The next call repeats a write that fails.
-            _ = records.put(Kind::USAGE, &key, &value, Wall::from_unix(expires));
+            _ = records.put(Kind::USAGE, &key, &value, UnixTime::from_unix(expires));
         }
     }
 

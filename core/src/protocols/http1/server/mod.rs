@@ -18,7 +18,7 @@ use crate::basics::outbox::{Outbox, unpin};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::socket::Event;
 use http::{Method, Version};
@@ -62,7 +62,7 @@ pub enum Input {
     Abort,
     /// Sets the wall-clock time, which is used for responses without a `Date` header. No `Date` is
     /// added before the first such input.
-    Wall(Wall),
+    Wall(UnixTime),
     /// Grants flow-control credit for this many more bytes of request body or upgraded-protocol
     /// data. Each request starts with no credit.
     Credit(usize),
@@ -143,7 +143,7 @@ pub struct Machine {
     /// Whether the client's FIN came without a TLS `close_notify`, and so could have been forged.
     truncated: bool,
     /// The most recent wall-clock time received as an input, for the `Date` header.
-    wall: Option<Wall>,
+    unix_time: Option<UnixTime>,
     /// The deadline for discarding the client's input during a lingering close.
     discard_until: Option<Instant>,
     /// Whether the response completed before the request body did.
@@ -191,7 +191,7 @@ impl Machine {
             draining: false,
             last: false,
             truncated: false,
-            wall: None,
+            unix_time: None,
             discard_until: None,
             is_early: false,
             accepts_connect: false,
@@ -342,8 +342,8 @@ impl crate::Machine for Machine {
                 self.last = true;
                 Activity::Neither
             }
-            Input::Wall(wall) => {
-                self.wall = Some(wall);
+            Input::Wall(unix_time) => {
+                self.unix_time = Some(unix_time);
                 Activity::Neither
             }
             Input::Drain => {

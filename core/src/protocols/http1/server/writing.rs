@@ -127,7 +127,8 @@ impl Machine {
             () => !is_managed_header(name),
         };
         let dated = head.fields.get("date").is_some();
-        let date = self.wall.filter(|_| !dated).map(|wall| format!("Date: {wall}\r\n"));
+        let date =
+            self.unix_time.filter(|_| !dated).map(|unix_time| format!("Date: {unix_time}\r\n"));
         let date = date.as_deref().unwrap_or_default().as_bytes();
         head::reserve(&mut self.conn.outbox, &head.fields, body);
         head::put_response(

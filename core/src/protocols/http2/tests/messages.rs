@@ -4,7 +4,7 @@ use super::kit::{GET, List, POST, Rig, fields, goaway, reset};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::protocols::http2::frame::{Code, END_STREAM, Kind};
 use crate::protocols::http2::server::{Action, Input};
 use http::{Method, Version};
@@ -47,7 +47,7 @@ fn request_is_converted_to_its_http1_form() {
 #[test]
 fn response_drops_hop_by_hop_headers_and_gets_a_date() {
     let mut rig = Rig::new();
-    rig.input(Input::Wall(Wall::from_unix(0)));
+    rig.input(Input::Wall(UnixTime::from_unix(0)));
     rig.head(1, GET, true);
     rig.respond(1, 103, &[("Link", "a"), ("Content-Length", "0")], false);
     let list: List<'_> = &[

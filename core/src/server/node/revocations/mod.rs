@@ -11,7 +11,7 @@ pub(super) use requests::Requested;
 use crate::access::auth::index::{Change, Update};
 use crate::access::auth::{Revocation, Revoked, RevokedName};
 use crate::basics::prelude::*;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, Record};
 use crate::interface::event::Event;
 use crate::interface::host::Port;
@@ -89,7 +89,8 @@ impl Revocations {
                 None => {}
             },
             Input::Import(revocation) => {
-                let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
+                let (key, expires) =
+                    (revocation.key(), UnixTime::from_unix(revocation.until.into()));
                 // Ignore a full list here: the node that received the request reports it.
                 _ = records.import(Kind::REVOCATION, key.as_bytes(), &[], expires);
             }

@@ -6,7 +6,7 @@ use super::list::REVOCATIONS_MAX;
 use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, RevokedName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::Warnings;
 use crate::cluster::management::Registry;
 use crate::cluster::records::{self, Kind};
@@ -174,7 +174,8 @@ impl Revocations {
         match edit {
             Edit::Add { issuers, .. } if issuers.len() > 1 => Err(ambiguous(&issuers)),
             Edit::Add { revocation, tunnels, .. } => {
-                let (key, expires) = (revocation.key(), Wall::from_unix(revocation.until.into()));
+                let (key, expires) =
+                    (revocation.key(), UnixTime::from_unix(revocation.until.into()));
                 let is_new = !self.list.is_expired(&revocation) && !self.list.contains(&revocation);
                 let disconnects = revocation.of == Revoked::Tunnels;
                 if is_new
@@ -194,7 +195,7 @@ impl Revocations {
                 found.first().ok_or_else(|| refusal(Reason::NotFound, NOT_REVOKED))?;
                 // An expired tombstone stays in force until its space is needed. Letting it expire
                 // early thus changes nothing, except that removals make room in a full list.
-                let expires = Wall::from_unix(self.list.now() + TOMBSTONE_SECONDS);
+                let expires = UnixTime::from_unix(self.list.now() + TOMBSTONE_SECONDS);
                 for revocation in &found {
                     records
                         .delete_until(Kind::REVOCATION, revocation.key().as_bytes(), expires)

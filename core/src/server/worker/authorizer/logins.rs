@@ -59,11 +59,12 @@ impl Authorizer {
         (conn, serial): Request,
         (site, session): &(Site, Arc<Session>),
     ) {
-        let remaining = cx.snapshot.login.as_ref().zip(cx.wall).and_then(|(login, wall)| {
-            let now = wall.as_unix();
-            let is_revoked = session.is_revoked(&self.revoked, site, &login.issuer, now);
-            session.remaining(now, login.lifetime).filter(|_| !is_revoked)
-        });
+        let remaining =
+            cx.snapshot.login.as_ref().zip(cx.unix_time).and_then(|(login, unix_time)| {
+                let now = unix_time.as_unix();
+                let is_revoked = session.is_revoked(&self.revoked, site, &login.issuer, now);
+                session.remaining(now, login.lifetime).filter(|_| !is_revoked)
+            });
         if remaining.is_some() {
             self.holders.add_session(conn, &site.endpoint, session.names());
         }
@@ -173,7 +174,7 @@ impl Authorizer {
         let mut flow = Flow {
             settings: cx.snapshot.login.as_ref()?,
             public: cx.config.public_url.as_ref()?,
-            now: cx.wall?.as_unix(),
+            now: cx.unix_time?.as_unix(),
             rng: &mut self.logins.rng,
             notice: None,
         };

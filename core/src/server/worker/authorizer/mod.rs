@@ -18,7 +18,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
-use crate::basics::wall::Wall;
+use crate::basics::unix_time::UnixTime;
 use crate::cluster::management::grants;
 use crate::interface::host::{Action, Port};
 use crate::server::access::Access;
@@ -57,7 +57,7 @@ type Request = (ConnId, u64);
 pub(super) struct Context<'a> {
     pub(super) worker: WorkerId,
     pub(super) now: Instant,
-    pub(super) wall: Option<Wall>,
+    pub(super) unix_time: Option<UnixTime>,
     pub(super) is_ready: bool,
     pub(super) snapshot: &'a Arc<Snapshot>,
     pub(super) config: &'a NodeConfig,
@@ -67,7 +67,7 @@ pub(super) struct Context<'a> {
 
 impl Context<'_> {
     fn unix(&self) -> u64 {
-        self.wall.map_or(0, Wall::as_unix)
+        self.unix_time.map_or(0, UnixTime::as_unix)
     }
 
     fn send_to_node(&mut self, message: ToNode) {
@@ -76,7 +76,7 @@ impl Context<'_> {
 
     fn with_connection(&mut self, conn: ConnId, act: impl FnOnce(&mut dyn Connection, Instant)) {
         if let Some(entry) = self.conns.get_mut(conn) {
-            act(entry.updated(self.now, self.wall, self.snapshot), self.now);
+            act(entry.updated(self.now, self.unix_time, self.snapshot), self.now);
             self.conns.touch(conn);
         }
     }

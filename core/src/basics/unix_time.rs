@@ -2,16 +2,18 @@
 
 use core::fmt;
 
+#[doc(hidden)]
+pub use crate::compat::aliases::Wall;
+
 /// Wall-clock (Unix) time with a resolution of one second.
 ///
 /// State machines receive it through [`Input::Wall`](crate::host::Input::Wall). They use it
 /// only for timestamps and for the expiry of tokens and revocations, never for timeouts, because
 /// the system clock can be wrong and can jump in either direction.
-#[doc(alias = "WallClock", alias = "UnixTime")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct Wall(u64);
+pub struct UnixTime(u64);
 
-impl Wall {
+impl UnixTime {
     /// Creates a time from Unix seconds. The value is clamped to the end of the year 9999, the
     /// latest time that a `Date` header can represent.
     pub const fn from_unix(seconds: u64) -> Self {
@@ -41,7 +43,7 @@ impl Wall {
 
 /// Formats the time as a `Date` header value (IMF-fixdate: RFC 9110, section 5.6.7). jiff
 /// cannot represent the last day of the year 9999 as a timestamp, so this is implemented here.
-impl fmt::Display for Wall {
+impl fmt::Display for UnixTime {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (days, second) = (self.0 / DAY, self.0 % DAY);
         let (year, month, day) = self.date();
@@ -80,7 +82,7 @@ mod tests {
             (4_107_542_400, "Mon, 01 Mar 2100 00:00:00 GMT"),
             (u64::MAX, "Fri, 31 Dec 9999 23:59:59 GMT"),
         ] {
-            assert_eq!(Wall::from_unix(seconds).to_string(), date);
+            assert_eq!(UnixTime::from_unix(seconds).to_string(), date);
         }
     }
 }
