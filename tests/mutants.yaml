@@ -1906,7 +1906,7 @@
   replace: "if"
   killed-by: { tests: [server::outages] }
 - name: last-write-does-not-wait-for-close-notify
-  file: core/io/src/transport/wire/channel.rs
+  file: core/io/src/transport/stream/channel.rs
   find: self.sealed == unsent
   replace: self.sealed > unsent
   killed-by: { tests: [wire::tls, wire::nested_tls] }

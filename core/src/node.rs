@@ -38,7 +38,7 @@
 //! of at least one other node in [`Membership::join`]. The nodes then learn each other's endpoints
 //! by [gossip](crate::gossip), and [`ControlPlane::routes`] shows what a node has learned. A
 //! worker forwards a request to another node over a *link*, which it dials with
-//! [`Wire::Cluster`](crate::host::Wire::Cluster).
+//! [`Transport::Cluster`](crate::host::Transport::Cluster).
 //!
 //! Without cluster keys, links are plain TCP. Such nodes route requests, but a cluster of several
 //! refuses to create tenants and managed rules, because it would have to send secrets unencrypted.

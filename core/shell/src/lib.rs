@@ -20,7 +20,7 @@ mod compat;
 #[cfg(feature = "cli")]
 pub use cli::main;
 #[doc(hidden)]
-pub use compat::aliases::Notes;
+pub use compat::aliases::{Notes, Wires};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use compat::paths::bench;
@@ -30,7 +30,7 @@ pub use compat::paths::{admin, auth, balancer, command, tls, wire};
 pub use pico_io::{
     driver::{Driver, LogSink, Wiring, mail::Post},
     sys::{clock::Clock, platform::Platform},
-    transport::wire::Wires,
+    transport::stream::TransportFactory,
 };
 
 /// The system clock.

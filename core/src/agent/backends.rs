@@ -11,7 +11,7 @@ use super::options::{BackendOptions, ForwardedHost};
 use super::settings::{self, HostHeader, Protocol};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::prelude::*;
-use crate::interface::host::Wire;
+use crate::interface::host::Transport;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::http2;
@@ -76,9 +76,9 @@ pub(super) struct Backend {
     /// The service's entry in the DNS cache.
     pub(super) service: NameId,
     /// The transport for HTTP/1 connections to the service.
-    pub(super) wire: Wire,
+    pub(super) transport: Transport,
     /// The transport for all connections to the service, if it runs in this process.
-    pub(super) in_process: Option<Wire>,
+    pub(super) in_process: Option<Transport>,
     /// The HTTP version to use with the service.
     protocol: Protocol,
     /// The value that replaces the `Host` header, or `None` to keep the client's.
@@ -121,9 +121,10 @@ impl Backend {
         options: &BackendOptions,
         name: String,
     ) -> Self {
-        let BackendOptions { wire, forwarded_host, retry_for, .. } = *options;
-        let usual = if wire == Wire::Plain { Protocol::Auto(wire) } else { Protocol::Http1 };
-        let authority = settings::authority(&options.service.host, options.service.port, wire);
+        let BackendOptions { transport, forwarded_host, retry_for, .. } = *options;
+        let usual =
+            if transport == Transport::Plain { Protocol::Auto(transport) } else { Protocol::Http1 };
+        let authority = settings::authority(&options.service.host, options.service.port, transport);
         let host = match &options.host_header {
             HostHeader::Keep if forwarded_host == ForwardedHost::Public => None,
             HostHeader::Keep | HostHeader::Rewrite => Some(authority.clone()),
@@ -133,8 +134,8 @@ impl Backend {
             key,
             endpoint: endpoint.clone(),
             service,
-            wire,
-            in_process: options.in_process.as_ref().map(InProcess::wire),
+            transport,
+            in_process: options.in_process.as_ref().map(InProcess::transport),
             protocol: options.protocol.unwrap_or(usual),
             host,
             authority,
@@ -150,7 +151,7 @@ impl Backend {
     /// Returns this backend with new options, unless its connections are invalid for them.
     pub(super) fn updated(&self, options: &BackendOptions, name: String) -> Option<Self> {
         let new = Self::new(self.key, &self.endpoint, self.service, options, name);
-        let transport = |it: &Self| (it.wire, it.in_process, it.protocol);
+        let transport = |it: &Self| (it.transport, it.in_process, it.protocol);
         let is_compatible = self.name == new.name && transport(self) == transport(&new);
         is_compatible.then_some(Self { unreachable: self.unreachable, ..new })
     }
@@ -158,14 +159,14 @@ impl Backend {
     /// Returns the transport to use if a request with these headers goes to the service over
     /// HTTP/2. Upgrades and requests with connection-bound authentication always use HTTP/1,
     /// because they need a dedicated connection.
-    pub(super) fn http2(&self, fields: &Fields, upgrade: bool) -> Option<Wire> {
+    pub(super) fn http2(&self, fields: &Fields, upgrade: bool) -> Option<Transport> {
         let alone = upgrade || fields.get(rules::CONNECTION).is_some();
-        let wire = match self.protocol {
-            Protocol::Http2(wire) => Some(wire),
-            Protocol::Auto(wire) => Some(wire).filter(|_| http2::is_grpc(fields)),
+        let transport = match self.protocol {
+            Protocol::Http2(transport) => Some(transport),
+            Protocol::Auto(transport) => Some(transport).filter(|_| http2::is_grpc(fields)),
             Protocol::Http1 => None,
         };
-        wire.filter(|_| !alone)
+        transport.filter(|_| !alone)
     }
 
     /// Returns `true` if the service listens on a Unix socket.
@@ -176,7 +177,7 @@ impl Backend {
     /// Returns the scheme and authority at which another program can reach the service, unless the
     /// service runs in this process.
     pub(super) fn origin(&self) -> Option<String> {
-        let scheme = if self.wire == Wire::Plain { "http" } else { "https" };
+        let scheme = if self.transport == Transport::Plain { "http" } else { "https" };
         self.in_process.is_none().then(|| alloc::format!("{scheme}://{}", self.authority))
     }
 }

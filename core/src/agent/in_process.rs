@@ -5,7 +5,7 @@
 //! that address as its peer, so a connection carries the calls of only one client address.
 
 use crate::basics::prelude::*;
-use crate::interface::host::Wire;
+use crate::interface::host::Transport;
 use crate::protocols::head::{RequestHead, address};
 use crate::protocols::http1::rules;
 use crate::protocols::tcp;
@@ -23,13 +23,13 @@ pub struct InProcess {
 impl InProcess {
     /// Returns the index of the in-process service that a transport leads to, if it leads to one.
     /// A driver must never open a socket for such a transport.
-    pub fn index_of(wire: Wire) -> Option<usize> {
-        let Wire::Profile(number) = wire else { return None };
+    pub fn index_of(transport: Transport) -> Option<usize> {
+        let Transport::Profile(number) = transport else { return None };
         usize::try_from(number.checked_sub(FIRST_PROFILE)?).ok()
     }
 
-    pub(super) fn wire(&self) -> Wire {
-        Wire::Profile(FIRST_PROFILE + u32::from(self.index))
+    pub(super) fn transport(&self) -> Transport {
+        Transport::Profile(FIRST_PROFILE + u32::from(self.index))
     }
 }
 

@@ -17,7 +17,7 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::event::Events;
-use crate::interface::host::{self, Action, Event, Fault, Interest, Wire};
+use crate::interface::host::{self, Action, Event, Fault, Interest, Transport};
 use crate::interface::log_event::LogEvent;
 
 /// The agent's side of its interface to the driver. It has no protocol state.
@@ -258,9 +258,9 @@ impl Io {
     }
 
     /// Asks the driver to open a connection. Returns the deadline of the connect timeout.
-    pub(super) fn dial(&mut self, conn: ConnId, to: SocketAddr, wire: Wire) -> Instant {
+    pub(super) fn dial(&mut self, conn: ConnId, to: SocketAddr, transport: Transport) -> Instant {
         let interest = Interest::default();
-        let plain = wire == Wire::Plain || InProcess::index_of(wire).is_some();
+        let plain = transport == Transport::Plain || InProcess::index_of(transport).is_some();
         let socket = Socket {
             interest,
             queued: false,
@@ -272,7 +272,7 @@ impl Io {
             outdated: false,
         };
         self.sockets.insert(conn, socket);
-        self.actions.push_back(Action::Dial { conn, to, wire });
+        self.actions.push_back(Action::Dial { conn, to, wire: transport });
         self.mark(conn);
         self.now() + self.limits.dial_timeout
     }
@@ -283,9 +283,9 @@ impl Io {
         conn: ConnId,
         name: NameId,
         to: SocketAddr,
-        wire: Wire,
+        transport: Transport,
     ) -> Instant {
-        let due = self.dial(conn, to, wire);
+        let due = self.dial(conn, to, transport);
         if let Some(socket) = self.sockets.get_mut(conn) {
             socket.service = Some((name, self.clock.now()));
         }

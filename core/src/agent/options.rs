@@ -13,10 +13,10 @@ use crate::access::endpoints::Rule;
 use crate::access::endpoints::prefix::PathPrefix;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
-use crate::interface::host::Wire;
+use crate::interface::host::Transport;
 use crate::protocols::head::{valid_target, valid_value};
 use crate::protocols::rpc::Identity;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use crate::routing::EndpointId;
 
 /// The configuration of one agent.
@@ -32,7 +32,7 @@ pub struct Options {
     /// The `Host` header of handshakes, if it differs from the server's host and port.
     pub authority: Option<String>,
     /// The transport to the server.
-    pub wire: Wire,
+    pub transport: Transport,
     /// The HTTP proxy through which to connect, if any.
     pub proxy: Option<Proxy>,
     /// The bearer token to present, if the server requires one.
@@ -93,7 +93,7 @@ impl Options {
     pub fn new(server: Server, identity: Identity, listeners: Vec<ListenerOptions>) -> Self {
         Self {
             server,
-            wire: Wire::Plain,
+            transport: Transport::Plain,
             proxy: None,
             token: None,
             fresh_tokens: false,
@@ -153,7 +153,7 @@ pub struct ListenerOptions {
     /// The `Host` header that the service receives.
     pub host_header: HostHeader,
     /// The transport for HTTP/1 connections to the service.
-    pub wire: Wire,
+    pub transport: Transport,
     /// The HTTP version to use with the service. The default is [`Protocol::Auto`] on a plain
     /// transport, and otherwise [`Protocol::Http1`].
     pub protocol: Option<Protocol>,
@@ -200,7 +200,7 @@ pub struct BackendOptions {
     /// The `Host` header that the service receives.
     pub host_header: HostHeader,
     /// The transport for HTTP/1 connections.
-    pub wire: Wire,
+    pub transport: Transport,
     /// The HTTP version.
     pub protocol: Option<Protocol>,
     /// The origin in `X-Forwarded-Host` and `X-Forwarded-Proto`.
@@ -233,7 +233,7 @@ impl ListenerOptions {
             service,
             in_process: None,
             host_header,
-            wire: Wire::Plain,
+            transport: Transport::Plain,
             protocol: None,
             rule: None,
             health_check: None,
@@ -255,7 +255,7 @@ impl ListenerOptions {
             Some(scheme) if socket_of(host).is_some() => format!("{scheme}://{host}"),
             Some(scheme) if host.contains(':') => format!("{scheme}://[{host}]:{port}"),
             Some(scheme) => format!("{scheme}://{host}:{port}"),
-            None => service_name(&self.service, self.wire),
+            None => service_name(&self.service, self.transport),
         }
     }
 
@@ -271,7 +271,7 @@ impl ListenerOptions {
             service: self.service.clone(),
             in_process: self.in_process.clone(),
             host_header: self.host_header.clone(),
-            wire: self.wire,
+            transport: self.transport,
             protocol: self.protocol,
             forwarded_host: self.forwarded_host,
             retry_for: self.retry_for,
@@ -287,7 +287,7 @@ impl RouteOptions {
             service,
             in_process: None,
             host_header: HostHeader::Keep,
-            wire: Wire::Plain,
+            transport: Transport::Plain,
             protocol: None,
             forwarded_host: ForwardedHost::Public,
             retry_for: Duration::ZERO,
@@ -303,7 +303,7 @@ impl BackendOptions {
     pub fn name(&self) -> String {
         match &self.in_process {
             Some(service) => service.name.clone(),
-            None => service_name(&self.service, self.wire),
+            None => service_name(&self.service, self.transport),
         }
     }
 
@@ -339,8 +339,8 @@ pub struct TcpOptions {
 }
 
 impl TcpOptions {
-    pub(super) const fn transport(self) -> Transport {
-        if self.udp { Transport::Udp } else { Transport::Tcp }
+    pub(super) const fn transport(self) -> TransportProtocol {
+        if self.udp { TransportProtocol::Udp } else { TransportProtocol::Tcp }
     }
 }
 

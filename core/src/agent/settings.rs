@@ -1,7 +1,7 @@
 //! The addresses and protocols in an agent's configuration.
 
 use crate::basics::prelude::*;
-use crate::interface::host::{Fault, Wire};
+use crate::interface::host::{Fault, Transport};
 use core::net::Ipv6Addr;
 use thiserror::Error;
 
@@ -10,12 +10,12 @@ pub const TUNNELS_MAX: usize = crate::protocols::tunnel::PER_LISTENER_MAX;
 
 /// Returns the display name of a service: `host:port` on a plain transport, and otherwise an
 /// `https://` URL.
-pub fn service_name(service: &Service, wire: Wire) -> String {
+pub fn service_name(service: &Service, transport: Transport) -> String {
     if socket_of(&service.host).is_some() {
         return service.host.clone();
     }
-    let authority = authority(&service.host, service.port, wire);
-    if wire == Wire::Plain { authority } else { format!("https://{authority}") }
+    let authority = authority(&service.host, service.port, transport);
+    if transport == Transport::Plain { authority } else { format!("https://{authority}") }
 }
 
 /// Precedes the path of a Unix socket in [`Service::host`], which no host name can resemble.
@@ -60,7 +60,7 @@ pub struct Proxy {
     pub port: u16,
     /// The transport for tunnels through the proxy. It connects through the proxy, and then uses
     /// the transport [`Settings::wire`](super::Settings::wire) with the server.
-    pub wire: Wire,
+    pub wire: Transport,
 }
 
 /// The address of a local service.
@@ -75,7 +75,7 @@ pub struct Service {
 impl Service {
     /// Returns `host:port` as it appears in a `Host` header and in logs.
     pub fn authority(&self) -> String {
-        authority(&self.host, self.port, Wire::Plain)
+        authority(&self.host, self.port, Transport::Plain)
     }
 }
 
@@ -84,12 +84,12 @@ impl Service {
 pub enum Protocol {
     /// Use HTTP/2, over the given transport, for gRPC requests, which require it. Use HTTP/1 for
     /// all other requests.
-    Auto(Wire),
+    Auto(Transport),
     /// HTTP/1 for all requests.
     Http1,
     /// Use HTTP/2, over the given transport, for all requests except upgrades and those with
     /// connection-bound authentication.
-    Http2(Wire),
+    Http2(Transport),
 }
 
 /// How the agent sets the `Host` header of requests to a service.
@@ -129,12 +129,12 @@ pub enum SettingsError {
 
 /// Formats `host:port` for a `Host` header. Puts an IPv6 address in brackets and omits the
 /// transport's default port.
-pub(crate) fn authority(host: &str, port: u16, wire: Wire) -> String {
+pub(crate) fn authority(host: &str, port: u16, transport: Transport) -> String {
     if socket_of(host).is_some() {
         return "localhost".into();
     }
     let literal = host.parse::<Ipv6Addr>().is_ok();
-    let usual = if wire == Wire::Plain { 80 } else { 443 };
+    let usual = if transport == Transport::Plain { 80 } else { 443 };
     match (literal, port == usual) {
         (false, true) => host.to_string(),
         (true, true) => format!("[{host}]"),

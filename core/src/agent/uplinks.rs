@@ -19,7 +19,7 @@ use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::interface::host::{Action, Event, Fault, Wire};
+use crate::interface::host::{Action, Event, Fault, Transport};
 use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::Fields;
 use crate::protocols::protection::AccessReport;
@@ -40,7 +40,7 @@ pub(super) struct Uplinks {
     /// The tunnels that have outlived a heartbeat timeout.
     retired: SortedSet<ConnId>,
     /// The transport for connections to the server.
-    wire: Wire,
+    transport: Transport,
     prefix: String,
     authority: String,
     identity: rpc::Identity,
@@ -123,10 +123,10 @@ impl Uplinks {
             conns: ConnMap::new(),
             counts: SortedMap::new(),
             retired: SortedSet::new(),
-            wire: options.proxy.as_ref().map_or(options.wire, |proxy| proxy.wire),
+            transport: options.proxy.as_ref().map_or(options.transport, |proxy| proxy.wire),
             prefix: options.server.prefix.trim_end_matches('/').into(),
             authority: options.authority.clone().unwrap_or_else(|| {
-                authority(&options.server.host, options.server.port, options.wire)
+                authority(&options.server.host, options.server.port, options.transport)
             }),
             identity: options.identity.clone(),
             token: options.token.clone(),
@@ -210,7 +210,7 @@ impl Uplinks {
         let conn = io.issue();
         let uplink = Uplink {
             registration: at,
-            due: Some(io.dial(conn, to, self.wire)),
+            due: Some(io.dial(conn, to, self.transport)),
             stage: Stage::Opening(Dial::Connecting(io.now())),
             instance: None,
             busy: None,

@@ -9,7 +9,7 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
-use crate::interface::host::Wire;
+use crate::interface::host::Transport;
 use crate::protocols::rpc::Identity;
 use crate::routing::EndpointId;
 
@@ -67,7 +67,7 @@ pub struct Settings {
     /// The server to connect to.
     pub server: Server,
     /// The transport to the server.
-    pub wire: Wire,
+    pub wire: Transport,
     /// The HTTP proxy through which to connect, if any.
     pub proxy: Option<Proxy>,
     /// The bearer token to present, if the server requires one.
@@ -80,8 +80,8 @@ pub struct Settings {
     /// The endpoints to serve. If the list is empty, the agent finishes immediately.
     pub listeners: Vec<Listener>,
     /// The transport to each listener's service, in the order of `listeners`. Missing entries
-    /// default to [`Wire::Plain`].
-    pub service_wires: Vec<Wire>,
+    /// default to [`Transport::Plain`].
+    pub service_wires: Vec<Transport>,
     /// The HTTP version for each listener's service, in the order of `listeners`. Missing entries
     /// default to [`Protocol::Auto`] on a plain transport, and otherwise to [`Protocol::Http1`].
     pub service_protocols: Vec<Protocol>,
@@ -107,7 +107,7 @@ impl Settings {
         let grace = Duration::from_mins(1);
         Self {
             server,
-            wire: Wire::Plain,
+            wire: Transport::Plain,
             proxy: None,
             token: None,
             fresh_tokens: false,
@@ -131,18 +131,18 @@ impl Settings {
 
 impl From<Settings> for Options {
     fn from(settings: Settings) -> Self {
-        let mut wires = settings.service_wires.into_iter();
+        let mut transports = settings.service_wires.into_iter();
         let mut protocols = settings.service_protocols.into_iter();
         let mut rules = settings.service_rules.into_iter();
         let listeners = settings.listeners.into_iter().map(|listener| ListenerOptions {
             host_header: listener.host_header,
-            wire: wires.next().unwrap_or(Wire::Plain),
+            transport: transports.next().unwrap_or(Transport::Plain),
             protocol: protocols.next(),
             rule: rules.next().flatten().map(Into::into),
             ..ListenerOptions::new(listener.endpoint, listener.service)
         });
         Self {
-            wire: settings.wire,
+            transport: settings.wire,
             proxy: settings.proxy,
             token: settings.token.map(message::Token),
             fresh_tokens: settings.fresh_tokens,

@@ -4,6 +4,7 @@ pub use crate::basics::id::InstanceId as Boot;
 pub use crate::basics::unix_time as wall;
 pub use crate::basics::unix_time::UnixTime as Wall;
 pub use crate::cluster::gossip::METADATA_PROGRAM as NOTE_PROGRAM;
+pub use crate::interface::host::Transport as Wire;
 pub use crate::interface::log_event as note;
 pub use crate::interface::log_event::Departure as Gone;
 pub use crate::interface::log_event::DisconnectReason as Why;

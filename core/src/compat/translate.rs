@@ -31,7 +31,7 @@ impl<L> Action<L> {
     #[doc(hidden)]
     pub fn translate<M>(self, convert: impl FnOnce(L) -> Option<M>) -> Option<Action<M>> {
         Some(match self {
-            Self::Dial { conn, to, wire } => Action::Dial { conn, to, wire },
+            Self::Dial { conn, to, wire: transport } => Action::Dial { conn, to, wire: transport },
             Self::Resolve { ask, host, port } => Action::Resolve { ask, host, port },
             Self::Write(conn) => Action::Write(conn),
             Self::Read(conn) => Action::Read(conn),

@@ -52,6 +52,9 @@ use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::log_event::LogEvent;
 
+#[doc(hidden)]
+pub use crate::compat::aliases::Wire;
+
 /// A state machine that owns connections and performs I/O through a driver.
 ///
 /// Every driver needs the two required methods. The methods that return `bool`, and those about
@@ -203,7 +206,7 @@ pub enum Input<L> {
         certificate: Option<Bytes>,
     },
     /// An [`Action::Dial`] succeeded: the TCP connection is established. The driver sends no output
-    /// until any handshake that the transport ([`Wire`]) needs, such as TLS, has completed.
+    /// until any handshake that the [`Transport`] needs, such as TLS, has completed.
     Connected {
         /// The connection that was established.
         conn: ConnId,
@@ -296,7 +299,7 @@ pub enum Action<L> {
         /// The address to connect to.
         to: SocketAddr,
         /// The transport to use on the connection, such as plain TCP or TLS.
-        wire: Wire,
+        wire: Transport,
     },
     /// Perform a DNS lookup. The driver responds with [`Input::Resolved`].
     Resolve {
@@ -420,10 +423,9 @@ pub(crate) const fn should_process_early(fed: usize, actions: usize) -> bool {
 /// The transport of an outbound connection: plain TCP, the cluster's encryption, or TLS.
 ///
 /// The transport of an accepted connection is determined by its [`Port`]. For example,
-/// [`Port::Gossip`] uses [`Wire::Cluster`].
-#[doc(alias = "Transport")]
+/// [`Port::Gossip`] uses [`Transport::Cluster`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Wire {
+pub enum Transport {
     /// Plain TCP, without encryption.
     Plain,
     /// A connection to another node, encrypted with the cluster keys if any are configured.

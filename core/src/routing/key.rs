@@ -3,7 +3,7 @@
 use super::endpoint::{BYTES_MAX, EndpointId};
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use alloc::borrow::Cow;
 use blake2::{Blake2s256, Digest as _};
 use data_encoding::HEXLOWER;
@@ -56,10 +56,10 @@ impl Protocol {
 
     /// Returns the protocol of a request on a tunnel or link.
     pub(crate) fn of(head: &RequestHead) -> Self {
-        match Transport::of(head) {
+        match TransportProtocol::of(head) {
             None => Self::Http,
-            Some(Transport::Tcp) => Self::Tcp,
-            Some(Transport::Udp) => Self::Udp,
+            Some(TransportProtocol::Tcp) => Self::Tcp,
+            Some(TransportProtocol::Udp) => Self::Udp,
         }
     }
 

@@ -3,7 +3,7 @@
 use super::record::ActorClock;
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::host::{Action, Host, Input, Port, Wire};
+use pico_core::host::{Action, Host, Input, Port, Transport};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Machine, Outbox};
 pub use pico_io::embed::load_balancer::Backend;
@@ -20,7 +20,7 @@ pub struct Balancer {
     /// For each accepted connection, the index of its record in the connection log (`proxied_conns`).
     fronts: BTreeMap<ConnId, usize>,
     /// The transport (plain TCP or TLS) for readiness checks against the nodes.
-    wire: Wire,
+    transport: Transport,
     now: Instant,
 }
 
@@ -48,13 +48,21 @@ impl Balancer {
         let now = actor_clock.local();
         let inner = Inner::new(now, backends.clone(), retires_late);
         let (proxied_conns, fronts) = (Vec::new(), BTreeMap::new());
-        Self { inner, actor_clock, backends, proxied_conns, fronts, wire: Wire::Plain, now }
+        Self {
+            inner,
+            actor_clock,
+            backends,
+            proxied_conns,
+            fronts,
+            transport: Transport::Plain,
+            now,
+        }
     }
 
     /// Sets the transport used for readiness checks.
     #[must_use]
-    pub fn with_transport(self, wire: Wire) -> Self {
-        Self { wire, ..self }
+    pub fn with_transport(self, transport: Transport) -> Self {
+        Self { transport, ..self }
     }
 
     /// Returns all accepted connections, oldest first.
@@ -130,12 +138,12 @@ impl Machine for Balancer {
 
     fn poll(&mut self) -> Option<Action<()>> {
         let mut action = self.inner.poll()?;
-        if let Action::Dial { conn, to, wire } = &mut action {
+        if let Action::Dial { conn, to, wire: transport } = &mut action {
             self.dialled(*conn, *to);
             // Only readiness checks use the configured transport. All other connections are
             // forwarded as raw TCP.
             if self.backends.iter().any(|node| node.admin == *to) {
-                *wire = self.wire;
+                *transport = self.transport;
             }
         }
         Some(action)

@@ -6,7 +6,7 @@ use crate::draw::Draw as _;
 use crate::login::{self, DOMAIN, SITES, USERS};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::host::{Action, App, Event as Socket, Input, Io, Raw, Wire};
+use pico_core::host::{Action, App, Event as Socket, Input, Io, Raw, Transport};
 use pico_core::id::ConnId;
 use pico_core::{Dice, Instant, Outbox, Seed};
 
@@ -17,7 +17,7 @@ pub struct Browsers {
     dice: Dice,
     /// The proxy port of each node.
     nodes: Vec<SocketAddr>,
-    wire: Wire,
+    transport: Transport,
     /// When to stop, on the actor's clock.
     until: Instant,
     /// The browsers that have a session, each with the time at which it arrived.
@@ -84,13 +84,22 @@ impl Browsers {
     pub fn new(
         actor_clock: ActorClock,
         seed: &Seed,
-        (nodes, wire): (Vec<SocketAddr>, Wire),
+        (nodes, transport): (Vec<SocketAddr>, Transport),
         lasts: Duration,
     ) -> Self {
         let mut io = Io::default();
         io.timers.set(None, io.clock.advance(actor_clock.local()));
         let (dice, until) = (seed.fork("browsers").roll(), actor_clock.local() + lasts);
-        Self { actor_clock, dice, nodes, wire, until, sessions: Vec::new(), loads: Vec::new(), io }
+        Self {
+            actor_clock,
+            dice,
+            nodes,
+            transport,
+            until,
+            sessions: Vec::new(),
+            loads: Vec::new(),
+            io,
+        }
     }
 
     /// Returns the finished requests, oldest first.
@@ -129,7 +138,7 @@ impl Browsers {
         let connection = Connection { request, reader: Reader::responses(), head: None };
         let conn = self.io.reserve(Raw::new(outbox), connection);
         let to = *self.dice.pick(&self.nodes);
-        self.io.actions.push_back(Action::Dial { conn, to, wire: self.wire });
+        self.io.actions.push_back(Action::Dial { conn, to, wire: self.transport });
         self.io.timers.set(Some(conn), now + GIVE_UP);
     }
 

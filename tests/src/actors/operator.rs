@@ -7,7 +7,7 @@ use crate::draw::Draw as _;
 use core::net::SocketAddr;
 use core::time::Duration;
 use http::Method;
-use pico_core::host::{Action, App, Event as Socket, Input, Io, Raw, Wire};
+use pico_core::host::{Action, App, Event as Socket, Input, Io, Raw, Transport};
 use pico_core::id::ConnId;
 use pico_core::{Dice, Instant, Outbox, Seed};
 use serde_json::Value;
@@ -20,7 +20,7 @@ pub struct Operator {
     /// Admin address and name of each node.
     nodes: Vec<(SocketAddr, String)>,
     /// The transport (plain TCP or TLS) for connections to the admin ports.
-    wire: Wire,
+    transport: Transport,
     /// Bearer token that the operator presents.
     token: Option<String>,
     every: Duration,
@@ -132,11 +132,11 @@ pub enum Key {
 
 impl Operator {
     /// Creates an operator that sends one request to one of `nodes` per interval `every`, and stops
-    /// at time `until`. `wire` is the transport to use.
+    /// at time `until`. `transport` is the transport to use.
     pub fn new(
         actor_clock: ActorClock,
         seed: &Seed,
-        (nodes, wire): (Vec<(SocketAddr, String)>, Wire),
+        (nodes, transport): (Vec<(SocketAddr, String)>, Transport),
         every: Duration,
         until: Instant,
     ) -> Self {
@@ -146,7 +146,7 @@ impl Operator {
             actor_clock,
             dice: seed.fork("operator").roll(),
             nodes,
-            wire,
+            transport,
             token: None,
             every,
             until: actor_clock.local() + until.since(Instant::ZERO),
@@ -232,7 +232,11 @@ impl Operator {
             leaving: false,
         };
         let conn = self.io.reserve(Raw::new(outbox), connection);
-        self.io.actions.push_back(Action::Dial { conn, to: self.nodes[to].0, wire: self.wire });
+        self.io.actions.push_back(Action::Dial {
+            conn,
+            to: self.nodes[to].0,
+            wire: self.transport,
+        });
         let began = self.actor_clock.read(now);
         self.queries.push(Query {
             conn,

@@ -7,7 +7,7 @@ use crate::run::Credentials;
 use core::cell::RefCell;
 use core::net::SocketAddr;
 use pico_core::Seed;
-use pico_core::host::Wire;
+use pico_core::host::Transport;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -86,7 +86,7 @@ pub struct ClientConfig {
     /// Whether the client uses HTTP/2.
     pub http2: bool,
     /// The transport that the client uses: plain TCP or TLS.
-    pub wire: Wire,
+    pub transport: Transport,
     /// The tokens that the client presents.
     pub credentials: Credentials,
 }
@@ -131,7 +131,7 @@ impl ClientConfig {
             lanes,
             to,
             http2: false,
-            wire: Wire::Plain,
+            transport: Transport::Plain,
             credentials: Credentials::default(),
         }
     }

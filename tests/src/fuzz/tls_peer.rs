@@ -7,7 +7,7 @@ use crate::tls::surround;
 use bytes::{Buf as _, BytesMut};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, UnixTime};
-use pico_io::transport::wire::{Event, Session as _, Tls};
+use pico_io::transport::stream::{Event, Session as _, Tls};
 
 /// The observed result of a TLS session: the data that it delivered, and whether and why it ended.
 #[derive(PartialEq, Eq, Debug, Default)]

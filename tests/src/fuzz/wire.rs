@@ -8,7 +8,7 @@ use pico_core::gossip::{Key, Ring};
 use pico_core::host::{self, Port};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Seed, UnixTime};
-use pico_io::transport::wire::{Event, Session, Tls, Wire, Wires};
+use pico_io::transport::stream::{Event, Session, Tls, Transport, TransportFactory};
 
 /// One end of the encrypted connection.
 pub(super) struct End {
@@ -33,8 +33,8 @@ pub(super) fn play(data: &[u8]) {
     let name = if choices.chance(1, 8) { "other" } else { "pico" };
     let keys_match = others.contains(&mine[0]) && name == "pico";
     let mut ends = [
-        End::new(wires(mine, "pico", 1).dialled(host::Wire::Cluster)),
-        End::new(wires(others, name, 2).accepted(Port::Gossip)),
+        End::new(transports(mine, "pico", 1).dialled(host::Transport::Cluster)),
+        End::new(transports(others, name, 2).accepted(Port::Gossip)),
     ];
     let altered = run_script(&mut choices, &mut ends);
     let [dialler, acceptor] = &ends;
@@ -128,14 +128,14 @@ fn check_ends(ends: &[End; 2], altered: [bool; 2], keys_match: bool) {
     }
 }
 
-fn wires(keys: &[u8], name: &str, seed: u64) -> Wires {
+fn transports(keys: &[u8], name: &str, seed: u64) -> TransportFactory {
     let ring: Ring = keys.iter().map(|byte| Key::new([*byte; 32])).collect();
-    Wires::of(&ring, name, Seed::from_u64(seed))
+    TransportFactory::of(&ring, name, Seed::from_u64(seed))
 }
 
 impl End {
-    fn new(wire: Wire) -> Self {
-        let Wire::Noise(noise) = wire else { unreachable!("the ring has keys") };
+    fn new(transport: Transport) -> Self {
+        let Transport::Noise(noise) = transport else { unreachable!("the ring has keys") };
         Self::of(*noise)
     }
 

@@ -157,7 +157,7 @@ impl Peer {
         let conn = self.ids.issue();
         self.insert(conn, Role::Requester(ask));
         self.due.push_back((self.now + Pace::default().consult, conn));
-        self.actions.push_back(host::Action::Dial { conn, to, wire: host::Wire::Cluster });
+        self.actions.push_back(host::Action::Dial { conn, to, wire: host::Transport::Cluster });
         self.put(conn, bytes);
     }
 

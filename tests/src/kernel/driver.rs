@@ -17,7 +17,7 @@ use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side};
 use pico_core::{Instant, Outbox, UnixTime, settle};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler::{BURST, Scheduler, Slot};
-use pico_io::transport::wire::{Channel, Origin, PendingHandshakes, Wires};
+use pico_io::transport::stream::{Channel, Origin, PendingHandshakes, TransportFactory};
 use std::collections::{BTreeMap, VecDeque};
 
 /// A state machine together with the driver state that holds its sockets.
@@ -59,7 +59,7 @@ pub(super) struct Sockets<L> {
     /// The wall-clock time last reported to the state machine.
     pub(super) unix_time: Option<UnixTime>,
     /// The transport configuration (plain, TLS or cluster encryption) for new connections.
-    pub(super) wires: Wires,
+    pub(super) transports: TransportFactory,
     /// The RNG for TLS, if this driver uses TLS.
     pub(super) tls: Option<Rng>,
     pub(super) handshakes: PendingHandshakes,
@@ -113,7 +113,7 @@ pub(super) trait AnyDriver {
     /// Gives the driver a UDP socket bound to `addr`.
     fn bind(&mut self, addr: SocketAddr);
     /// Applies the function `change` to the driver's transport configuration.
-    fn update_wires(&mut self, change: &mut dyn FnMut(Wires) -> Wires);
+    fn update_transports(&mut self, change: &mut dyn FnMut(TransportFactory) -> TransportFactory);
     /// Sets the RNG that the driver uses for TLS.
     fn set_tls_rng(&mut self, rng: Rng);
     fn deliver(&mut self, delivery: Delivery);
@@ -161,7 +161,7 @@ impl<H: Host> Driver<H> {
             datagram_bytes: 0,
             done: false,
             unix_time: None,
-            wires: Wires::plain(),
+            transports: TransportFactory::plain(),
             tls: None,
             handshakes: PendingHandshakes::default(),
             scheduler: None,
@@ -207,8 +207,8 @@ where
         self.sockets.bound = Some(addr);
     }
 
-    fn update_wires(&mut self, change: &mut dyn FnMut(Wires) -> Wires) {
-        self.sockets.wires = change(self.sockets.wires.clone());
+    fn update_transports(&mut self, change: &mut dyn FnMut(TransportFactory) -> TransportFactory) {
+        self.sockets.transports = change(self.sockets.transports.clone());
     }
 
     fn set_tls_rng(&mut self, rng: Rng) {
@@ -387,7 +387,7 @@ impl<L> Sockets<L> {
     pub(super) fn incoming(&mut self) -> Option<Incoming> {
         let may = |incoming: &Incoming| {
             let (port, handshakes) = (incoming.port, self.handshakes.count(incoming.port));
-            !self.wires.is_full(handshakes, self.conns.len()) || self.closing.contains(&port)
+            !self.transports.is_full(handshakes, self.conns.len()) || self.closing.contains(&port)
         };
         let at = self.backlog.iter().position(may)?;
         self.backlog.remove(at)

@@ -11,7 +11,7 @@ use pico_core::host::{Fault, Host, Input};
 use pico_core::id::ConnId;
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler::{Io, Scheduler, Slot};
-use pico_io::transport::wire::{Channel, Event, Origin, Stop};
+use pico_io::transport::stream::{Channel, Event, Origin, Stop};
 
 /// The readiness of a socket, as a runtime would track it.
 #[derive(Default, Debug)]

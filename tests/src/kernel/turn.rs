@@ -20,7 +20,7 @@ use pico_core::{Instant, Outbox, Turn};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler;
 use pico_io::driver::sockets::scheduler::Slot;
-use pico_io::transport::wire::{self, Channel, Stop};
+use pico_io::transport::stream::{self, Channel, Stop};
 
 /// The context for one turn of one state machine's driver.
 pub(super) struct DriverTurn<'a, L> {
@@ -87,7 +87,7 @@ where
         self.out.trace.action(&self.sockets.name, &action);
         let scheduled = self.sockets.scheduler.is_some();
         match action {
-            Action::Dial { conn, to, wire } => self.dial(conn, to, wire),
+            Action::Dial { conn, to, wire: transport } => self.dial(conn, to, transport),
             Action::Resolve { ask, host, port } => self.resolve(ask, &host, port),
             Action::Write(conn) => match &mut self.sockets.scheduler {
                 Some(scheduler) => scheduler.want_write(conn),
@@ -155,7 +155,8 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         }
         while let Some(Incoming { socket, peer, port, index, cause }) = self.sockets.incoming() {
             let conn = self.sockets.ids.issue();
-            let channel = self.sockets.wires.accept_at(index.unwrap_or(usize::MAX), port, peer);
+            let channel =
+                self.sockets.transports.accept_at(index.unwrap_or(usize::MAX), port, peer);
             let mut held = Conn::new(channel, Line::Open(socket));
             let known = held.channel.is_known();
             held.readiness.read_blocked = true;
@@ -296,7 +297,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
 
     /// Closes connections whose handshake has timed out.
     pub(super) fn drop_late_handshakes(&mut self) {
-        while let Some(conn) = self.sockets.handshakes.late(self.now) {
+        while let Some(conn) = self.sockets.handshakes.pop_expired(self.now) {
             self.report_handshake(conn, Some(HandshakeError::Late));
             self.close(conn);
         }
@@ -320,11 +321,11 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         }
     }
 
-    fn dial(&mut self, conn: ConnId, to: SocketAddr, wire: host::Wire) {
+    fn dial(&mut self, conn: ConnId, to: SocketAddr, transport: host::Transport) {
         let from = (self.sockets.instance.process, (self.sockets.id, conn));
         let Shared { net, events, .. } = &mut *self.out;
         let dialling = net.dial(self.now, from, to, self.turn, events);
-        let held = Conn::new(self.sockets.wires.dial(to, wire), Line::Dialling(dialling));
+        let held = Conn::new(self.sockets.transports.dial(to, transport), Line::Dialling(dialling));
         self.sockets.conns.insert(conn, held);
     }
 
@@ -354,7 +355,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
     }
 }
 
-impl wire::Socket for Stream<'_> {
+impl stream::Socket for Stream<'_> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         let rng = self.rng.as_mut();
         let part = rng.and_then(|rng| rng.chance(1, 4).then(|| rng.piece(READ_MAX)));

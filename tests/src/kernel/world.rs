@@ -22,7 +22,7 @@ use pico_core::internal::server::Protocol;
 use pico_core::log_event::LogEvent;
 use pico_core::routing::EndpointId;
 use pico_core::{Instant, Seed};
-use pico_io::transport::wire::Wires;
+use pico_io::transport::stream::TransportFactory;
 use std::collections::BTreeMap;
 
 mod accessors;
@@ -248,20 +248,28 @@ impl World {
         let seed = self.seed.fork_at("wires", machine.0 as u64);
         self.machines[machine.0]
             .driver
-            .update_wires(&mut |_| Wires::of(keys, cluster, seed.clone()));
+            .update_transports(&mut |_| TransportFactory::of(keys, cluster, seed.clone()));
     }
 
     /// Changes the transport configuration of a state machine's driver.
-    pub fn update_wires(&mut self, machine: MachineId, mut change: impl FnMut(Wires) -> Wires) {
-        self.machines[machine.0].driver.update_wires(&mut change);
+    pub fn update_transports(
+        &mut self,
+        machine: MachineId,
+        mut change: impl FnMut(TransportFactory) -> TransportFactory,
+    ) {
+        self.machines[machine.0].driver.update_transports(&mut change);
     }
 
     /// Enables TLS in a state machine's driver. The function `change` must add TLS to the driver's
     /// transport configuration.
-    pub fn enable_tls(&mut self, machine: MachineId, change: impl Fn(Wires) -> Wires) {
+    pub fn enable_tls(
+        &mut self,
+        machine: MachineId,
+        change: impl Fn(TransportFactory) -> TransportFactory,
+    ) {
         let mut dice = self.seed.fork_at("tls", machine.0 as u64).roll();
         let driver = &mut self.machines[machine.0].driver;
-        driver.update_wires(&mut |wires| change(wires));
+        driver.update_transports(&mut |transports| change(transports));
         driver.set_tls_rng(Rng::new(dice.long()));
     }
 

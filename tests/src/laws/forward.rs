@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use core::net::{Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::agent::Server;
-use pico_core::host::{Action, Fault, Host as _, Input, Port, Wire};
+use pico_core::host::{Action, Fault, Host as _, Input, Port, Transport};
 use pico_core::id::{AskId, ConnId, ConnIds, Side};
 use pico_core::internal::forward::{Forwarder as Machine, Message, Options};
 use pico_core::internal::resume::Budget;
@@ -75,7 +75,7 @@ pub fn options() -> Options {
     Options {
         endpoint: "db".parse().expect("a valid ID"),
         server: Server { host: "pico.example.com".into(), port: 80, prefix: "/base".into() },
-        wire: Wire::Plain,
+        transport: Transport::Plain,
         proxy: None,
         token: None,
         grace: Duration::from_secs(10),

@@ -177,7 +177,9 @@ fn copy_of_input<L: Clone>(input: &Input<L>) -> Input<L> {
 
 fn copy_of_action<L: Clone>(action: &Action<L>) -> Action<L> {
     match action {
-        Action::Dial { conn, to, wire } => Action::Dial { conn: *conn, to: *to, wire: *wire },
+        Action::Dial { conn, to, wire: transport } => {
+            Action::Dial { conn: *conn, to: *to, wire: *transport }
+        }
         Action::Resolve { ask, host, port } => {
             Action::Resolve { ask: *ask, host: host.clone(), port: *port }
         }

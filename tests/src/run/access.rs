@@ -18,7 +18,7 @@ use pico_core::node::{DriverRequest, Message, NodeConfig};
 use pico_core::quotas::Quotas;
 use pico_core::{Dice, Instant, Seed};
 use pico_io::run::prefaces;
-use pico_io::transport::wire::preface::{Passthrough, ProxyProtocol};
+use pico_io::transport::stream::preface::{Passthrough, ProxyProtocol};
 use std::sync::Arc;
 
 /// A period in which a node had one version of the rules.
@@ -108,13 +108,13 @@ impl Run {
         let fixed_ports = self.open_fixed_ports(member, &machines[1..]);
         let passthrough = Arc::new(Passthrough::new(config));
         for worker in &machines[1..] {
-            self.world.update_wires(*worker, |wires| {
+            self.world.update_transports(*worker, |transports| {
                 let passthrough = Arc::clone(&passthrough);
                 let ports = fixed_ports.clone();
-                let wires = prefaces::install(wires, config, headers, ports, passthrough);
+                let transports = prefaces::install(transports, config, headers, ports, passthrough);
                 let udp_ports = fixed_ports.iter().enumerate().filter(|_| is_udp);
-                udp_ports.fold(wires, |wires, (index, (endpoint, _))| {
-                    wires.with_listener(index, vec![Arc::new(UdpFlow(endpoint.clone()))])
+                udp_ports.fold(transports, |transports, (index, (endpoint, _))| {
+                    transports.with_listener(index, vec![Arc::new(UdpFlow(endpoint.clone()))])
                 })
             });
         }

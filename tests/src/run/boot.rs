@@ -131,10 +131,10 @@ impl Run {
         let server = agent::Server { host: NAME.into(), port, prefix: String::new() };
         let me = Identity { id: name.to_owned(), agent: "sim".into() };
         let tunnels = self.case.shape.tunnels;
-        let wire = self.wire();
+        let transport = self.transport();
         let token = self.agent_token(member);
         let mut options = Options::new(server, me, vec![listener]);
-        (options.tunnels, options.wire) = (tunnels, wire);
+        (options.tunnels, options.transport) = (tunnels, transport);
         (options.fresh_tokens, options.token) = (token.is_some(), token.map(BearerToken));
         let agent_id = (member.at as u64) << 32 | (self.instances.start_count(member) as u64) << 1;
         options.instance = self.case.shape.history.then_some(agent_id);
@@ -196,9 +196,9 @@ impl Run {
         let backends = nodes.map(|node| backend(node.ip())).collect();
         let (late, started) = (self.case.shape.retires_late.0, self.world.now());
         let location = Location { process, address: Address::Node };
-        let wire = self.wire();
+        let transport = self.transport();
         let make = |_: &Seed, now| {
-            Balancer::new(ActorClock::new(now, started), backends, late).with_transport(wire)
+            Balancer::new(ActorClock::new(now, started), backends, late).with_transport(transport)
         };
         let machine = self.world.add_machine(location, name, make);
         self.enable_tls_client(machine);
@@ -221,11 +221,11 @@ impl Run {
             (Instant::ZERO + self.case.heal.0 + OPERATOR_AFTER_HEAL, Address::Node)
         };
         let location = Location { process, address };
-        let (wire, token) = (self.wire(), self.operator_token());
+        let (transport, token) = (self.transport(), self.operator_token());
         let cluster_queries = self.case.shape.cluster_queries;
         let machine = self.world.add_machine(location, name, |seed, now| {
             let actor_clock = ActorClock::new(now, started);
-            Operator::new(actor_clock, seed, (nodes, wire), OPERATOR_INTERVAL, until)
+            Operator::new(actor_clock, seed, (nodes, transport), OPERATOR_INTERVAL, until)
                 .with_token(token)
                 .with_cluster_queries(cluster_queries)
         });
@@ -256,7 +256,7 @@ impl Run {
             let share = (member.at, shape.clients);
             let mut config = ClientConfig::new(self.work.clone(), late, share, shape.lanes, to);
             let name = member.name();
-            (config.wire, config.credentials) = (self.wire(), self.credentials(&name));
+            (config.transport, config.credentials) = (self.transport(), self.credentials(&name));
             config.http2 = shape.http2;
             let machine = self.world.add_machine(location, &name, |seed, now| {
                 Client::new(ActorClock::new(now, started), seed, config)

@@ -11,7 +11,7 @@ use crate::kernel::{Location, MachineId, Trace};
 use bytes::{Buf as _, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::host::{Action, Address, Host, Input, Interest, Port, Wire};
+use pico_core::host::{Action, Address, Host, Input, Interest, Port, Transport};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::{Instant, Machine, Outbox};
 use std::collections::VecDeque;
@@ -150,7 +150,7 @@ impl End {
     fn dialling(mut self, to: SocketAddr) -> Self {
         let conn = ConnIds::new(Side::Dialed).issue();
         self.conns.insert(conn, Default::default());
-        self.actions.push_back(Action::Dial { conn, to, wire: Wire::Plain });
+        self.actions.push_back(Action::Dial { conn, to, wire: Transport::Plain });
         self
     }
 

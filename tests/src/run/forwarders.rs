@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Limits;
 use pico_core::agent::{BearerToken, Server};
-use pico_core::host::{Address, Port, Wire};
+use pico_core::host::{Address, Port, Transport};
 use pico_core::id::WorkerId;
 use pico_core::internal::forward::{Failure, Forwarder, Options, Outcome, Report};
 use pico_core::internal::resume::Budget;
@@ -53,7 +53,7 @@ impl Run {
         let options = Options {
             endpoint: endpoint.parse().expect("the generated name is valid"),
             server: Server { host: NAME.into(), port: PORTS[0].1, prefix: String::new() },
-            wire: self.wire(),
+            transport: self.transport(),
             proxy: None,
             token: self
                 .tcp_credentials(id)
@@ -73,8 +73,8 @@ impl Run {
         self.world.listen(to, Port::Proxy, vec![machine]);
         self.forwarders.insert(id, Forwarding { machine, budget, reports: Vec::new() });
         // To a client, the forwarder's port behaves like a fixed port.
-        let (way, wire) = (TcpWay::FixedPort, Wire::Plain);
-        Opening { id, way, to, wire, bytes: Vec::new(), host: String::new() }
+        let (way, transport) = (TcpWay::FixedPort, Transport::Plain);
+        Opening { id, way, to, transport, bytes: Vec::new(), host: String::new() }
     }
 
     /// Runs until the forwarders have delivered what their clients left behind, or have given up.

@@ -84,11 +84,11 @@ impl Run {
         }
         let nodes = self.case.shape.hosts().into_iter().filter(|host| host.role == Role::Node);
         let nodes = nodes.map(|node| SocketAddr::new(node.ip(), PORTS[0].1)).collect();
-        let (wire, started) = (self.wire(), self.world.now());
+        let (transport, started) = (self.transport(), self.world.now());
         let lasts = self.case.heal.0 + login::LIFETIME;
         let location = Location { process, address: Address::Worker(WorkerId(1)) };
         let machine = self.world.add_machine(location, "browsers", |seed, now| {
-            Browsers::new(ActorClock::new(now, started), seed, (nodes, wire), lasts)
+            Browsers::new(ActorClock::new(now, started), seed, (nodes, transport), lasts)
         });
         self.browsers = Some(self.enable_tls_client(machine));
     }

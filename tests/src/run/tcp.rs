@@ -10,11 +10,11 @@ use crate::kernel::{Location, MachineId, ProcessId};
 use crate::rules::{Visit, Visitor, host_name, proxied_address};
 use core::net::{IpAddr, SocketAddr};
 use pico_core::Seed;
-use pico_core::host::{Address, Port, Wire};
+use pico_core::host::{Address, Port, Transport};
 use pico_core::id::WorkerId;
 use pico_core::internal::proxy_protocol::{encode_v1, encode_v2};
 use pico_core::routing::EndpointId;
-use pico_io::transport::wire::preface::{Facts, Preface, Verdict};
+use pico_io::transport::stream::preface::{Facts, Preface, Verdict};
 
 /// Presents the connections of a fixed port as UDP flows.
 #[derive(Debug)]
@@ -156,7 +156,7 @@ impl Run {
             id,
             way,
             to,
-            wire: if way.is_direct() { Wire::Plain } else { self.wire() },
+            transport: if way.is_direct() { Transport::Plain } else { self.transport() },
             bytes,
             host,
         }

@@ -6,22 +6,24 @@ use crate::case::Member;
 use crate::kernel::{MachineId, START_UNIX_SECS};
 use crate::tls::{self, Term};
 use pico_core::UnixTime;
-use pico_core::host::Wire;
+use pico_core::host::Transport;
+use pico_io::transport::stream::DialProfile;
 use pico_io::transport::tls::{Profile, TlsPort};
-use pico_io::transport::wire::DialProfile;
 use std::sync::Arc;
 
 impl Run {
     /// Returns the transport for connections to nodes: TLS or plain TCP.
-    pub(super) const fn wire(&self) -> Wire {
-        if self.case.shape.tls { Wire::Profile(0) } else { Wire::Plain }
+    pub(super) const fn transport(&self) -> Transport {
+        if self.case.shape.tls { Transport::Profile(0) } else { Transport::Plain }
     }
 
     /// Configures a state machine to connect with TLS and trust the nodes, if the case uses TLS.
     pub(super) fn enable_tls_client(&mut self, machine: MachineId) -> MachineId {
         if self.case.shape.tls {
             let profile = DialProfile::Tls(Profile::ready(tls::client(), tls::name()));
-            self.world.enable_tls(machine, |wires| wires.dialling([profile.clone()].into()));
+            self.world.enable_tls(machine, |transports| {
+                transports.with_dial_profiles([profile.clone()].into())
+            });
         }
         machine
     }
@@ -32,7 +34,9 @@ impl Run {
             let config = tls::server(self.term());
             let ports = PORTS.map(|(port, _)| TlsPort::ready(port, Arc::clone(&config)));
             for machine in workers {
-                self.world.enable_tls(*machine, |wires| wires.secured(ports.to_vec(), CONNECTIONS));
+                self.world.enable_tls(*machine, |transports| {
+                    transports.with_tls(ports.to_vec(), CONNECTIONS)
+                });
             }
             self.tls_ports.insert(member, ports.to_vec());
         }

@@ -5,7 +5,7 @@
 
 use crate::agent::kit::{Node, Rig, SERVER, with_tunnels};
 use pico_core::agent::Proxy;
-use pico_core::host::{Input, Wire};
+use pico_core::host::{Input, Transport};
 use pico_core::id::ConnId;
 use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Machine as _};
@@ -44,7 +44,7 @@ struct World {
 
 impl World {
     fn new(seed: u64, addresses: u8, tunnels: usize, by_proxy: bool) -> Self {
-        let proxy = Proxy { host: "proxy.test".into(), port: SERVER, wire: Wire::Profile(0) };
+        let proxy = Proxy { host: "proxy.test".into(), port: SERVER, wire: Transport::Profile(0) };
         let mut settings = with_tunnels(tunnels);
         settings.proxy = by_proxy.then_some(proxy);
         settings.server.host = "pico.test".into();

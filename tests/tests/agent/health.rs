@@ -7,7 +7,7 @@ use pico_core::agent::{
     HealthCheck, HealthProbe, HostHeader, ListenerId, Message, Options, Protocol,
 };
 use pico_core::event::{Event, HealthFailure};
-use pico_core::host::{Fault, Host as _, Input, Wire};
+use pico_core::host::{Fault, Host as _, Input, Transport};
 use pico_core::id::ConnId;
 use std::time::Duration;
 
@@ -100,7 +100,7 @@ fn health_check_uses_the_configured_path_and_host() {
 #[test]
 fn an_http2_service_is_checked_over_http2() {
     let mut options = http();
-    options.listeners[0].protocol = Some(Protocol::Http2(Wire::Plain));
+    options.listeners[0].protocol = Some(Protocol::Http2(Transport::Plain));
     let (mut rig, _) = online(options);
     let conn = accept(&mut rig);
     assert!(rig.text(conn).starts_with("PRI * HTTP/2.0"));

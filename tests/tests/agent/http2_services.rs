@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use http::{Method, StatusCode};
 use pico_core::agent::Protocol;
 use pico_core::head::{Fields, ResponseHead};
-use pico_core::host::{Input, Wire};
+use pico_core::host::{Input, Transport};
 use pico_core::http1::Cause;
 use pico_core::http2::{StreamId, server};
 use pico_core::id::{self, ConnId};
@@ -295,7 +295,7 @@ fn grpc_streams_fail_when_their_service_freezes() {
 
 #[test]
 fn connection_bound_authentication_uses_http1_instead_of_shared_http2() {
-    let protocol = Protocol::Http2(Wire::Plain);
+    let protocol = Protocol::Http2(Transport::Plain);
     let mut options = settings(&["a"]);
     options.listeners[0].protocol = Some(protocol);
     let mut rig = Rig::new(options);

@@ -5,7 +5,7 @@
 
 use crate::agent::kit::{Rig, settings};
 use pico_core::agent::{Options, Proxy};
-use pico_core::host::{Fault, Input, Wire};
+use pico_core::host::{Fault, Input, Transport};
 use pico_core::id::ConnId;
 use pico_core::log_event::{DisconnectReason, LogEvent, ProxyError};
 use std::time::Duration;
@@ -15,7 +15,7 @@ const UNAUTHORIZED: Fault = Fault::Proxy(ProxyError::Status(401));
 
 /// Returns the settings of an agent that serves `endpoints` through the proxy host `proxy`.
 fn behind(proxy: &str, endpoints: &[&str]) -> Options {
-    let proxy = Proxy { host: proxy.into(), port: 3128, wire: Wire::Profile(0) };
+    let proxy = Proxy { host: proxy.into(), port: 3128, wire: Transport::Profile(0) };
     let mut options = settings(endpoints);
     options.proxy = Some(proxy);
     options

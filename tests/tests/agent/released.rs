@@ -5,7 +5,7 @@ use pico_core::agent;
 use pico_core::agent::{
     Agent, HostHeader, Letter, Listener, Message, Options, Protocol, Settings, Token,
 };
-use pico_core::host::{Action, Input, Wire};
+use pico_core::host::{Action, Input, Transport};
 use pico_core::{Instant, Machine as _, Seed};
 use std::sync::Arc;
 
@@ -21,13 +21,15 @@ fn released(endpoints: &[&str]) -> Settings {
 
 #[test]
 fn compat_settings_lists_map_to_listeners_by_index_and_may_be_short() {
-    let (service_wires, service_protocols) = (vec![Wire::Profile(1)], vec![Protocol::Http1]);
-    let converted = Settings { service_wires, service_protocols, ..released(&["a", "b"]) };
+    let (service_transports, service_protocols) =
+        (vec![Transport::Profile(1)], vec![Protocol::Http1]);
+    let converted =
+        Settings { service_wires: service_transports, service_protocols, ..released(&["a", "b"]) };
     let mut expected = settings(&["a", "b"]);
     for listener in &mut expected.listeners {
         listener.host_header = HostHeader::Rewrite;
     }
-    expected.listeners[0].wire = Wire::Profile(1);
+    expected.listeners[0].transport = Transport::Profile(1);
     expected.listeners[0].protocol = Some(Protocol::Http1);
     assert_eq!(Options::from(converted), expected);
 }

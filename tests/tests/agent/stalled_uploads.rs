@@ -4,7 +4,7 @@
 
 use crate::agent::kit::{Node, Rig, SERVICE, data, settings};
 use pico_core::agent::Protocol;
-use pico_core::host::Wire;
+use pico_core::host::Transport;
 use pico_core::http2::PREFACE;
 use pico_core::id::{ConnId, StreamId};
 use pico_core::rpc::StreamEvent;
@@ -34,7 +34,7 @@ fn window_update(stream: [u8; 4], count: u32) -> Vec<u8> {
 impl Stage {
     fn new(window: u32) -> Self {
         let mut options = settings(&["a"]);
-        options.listeners[0].protocol = Some(Protocol::Http2(Wire::Plain));
+        options.listeners[0].protocol = Some(Protocol::Http2(Transport::Plain));
         let mut rig = Rig::new(options);
         let node = rig.online();
         Self { rig, node, window, conns: BTreeMap::new(), requests: 0, read: 0 }

@@ -166,9 +166,9 @@ impl Subject for Load {
         }
     }
 
-    fn wrote(&mut self, wire: ConnId, bytes: &[u8], seen: &mut Seen) {
-        seen.exact_bytes(&wire, bytes);
-        let Some(conn) = self.conns.iter_mut().find(|conn| conn.id == wire) else { return };
+    fn wrote(&mut self, transport: ConnId, bytes: &[u8], seen: &mut Seen) {
+        seen.exact_bytes(&transport, bytes);
+        let Some(conn) = self.conns.iter_mut().find(|conn| conn.id == transport) else { return };
         // Request bodies contain only NUL bytes, so an empty line always marks the end of a request
         // head.
         for byte in bytes.iter().filter(|byte| **byte != 0) {

@@ -5,7 +5,9 @@ use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::Fault;
 use pico_core::log_event::{AuthSchemes, ProxyError};
-use pico_shell::wire::{Channel, Connect, ConnectRequest, Event, Origin, Socket, Stop, Wire};
+use pico_io::transport::stream::{
+    Channel, Connect, ConnectRequest, Event, Origin, Socket, Stop, Transport,
+};
 use std::collections::VecDeque;
 
 /// A mock socket that delivers the chunks in `says`, followed by a FIN if `ends` is set.
@@ -38,7 +40,7 @@ const USER: Option<&[u8]> = Some(b"me:secret");
 fn channel(user: Option<&[u8]>) -> Channel {
     let connect = Connect::new(ConnectRequest::new("pico.test:8002", user, None));
     let origin = Origin::Dialled("192.0.2.1:3128".parse().unwrap());
-    let mut channel = Channel::new(origin, Wire::Connect(Box::new(connect)));
+    let mut channel = Channel::new(origin, Transport::Connect(Box::new(connect)));
     assert_eq!(channel.connected(), Event::Open);
     channel
 }

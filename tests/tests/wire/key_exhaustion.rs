@@ -11,8 +11,8 @@ use pico_core::log_event::LogEvent;
 use pico_core::rpc::Identity;
 use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Limits, Seed};
+use pico_io::transport::stream::{DialProfile, TransportFactory};
 use pico_shell::tls::{Profile, TlsPort};
-use pico_shell::wire::{DialProfile, Wires};
 use pico_shell::{Clock, Driver, LogSink, Platform, Post, Wiring, listen};
 use pico_sim::e2e::{Client, Head, PATIENCE, Service};
 use rustls::crypto::CryptoProvider;
@@ -93,13 +93,15 @@ impl Rig {
         let quiet: LogSink = Arc::new(|_| ());
 
         let tls = ports.iter().map(|(port, config)| TlsPort::ready(*port, Arc::clone(config)));
-        let wires = Wires::plain().secured(tls.collect(), 100);
+        let transports = TransportFactory::plain().with_tls(tls.collect(), 100);
         let ports = vec![(Port::Proxy, proxy), (Port::Upstream, upstream)];
         let node = Node::new(began, 1, Arc::clone(&settings));
         let worker = Worker::new(began, WorkerId(0), settings, &seed);
 
-        let wire = if dials.is_some() { host::Wire::Profile(0) } else { host::Wire::Plain };
-        let dialling = Wires::plain().dialling(dials.into_iter().map(DialProfile::Tls).collect());
+        let transport =
+            if dials.is_some() { host::Transport::Profile(0) } else { host::Transport::Plain };
+        let dialling = TransportFactory::plain()
+            .with_dial_profiles(dials.into_iter().map(DialProfile::Tls).collect());
         let server = agent::Server {
             host: "127.0.0.1".into(),
             port: at_upstream.port(),
@@ -113,7 +115,7 @@ impl Rig {
         };
         let identity = Identity { id: "agent".into(), agent: "test".into() };
         let settings = agent::Settings::new(server, identity, vec![listener]);
-        let settings = agent::Settings { wire, ..settings };
+        let settings = agent::Settings { wire: transport, ..settings };
         // Make the agent leave the old tunnel immediately, because its keys are nearly exhausted.
         let limits = Arc::new(Limits { leave_delay: Duration::ZERO, ..Limits::default() });
         let agent = Agent::new(began, settings, seed, limits).unwrap();
@@ -124,8 +126,16 @@ impl Rig {
         });
 
         let threads = vec![
-            run::<P, _>(node, clock, &nodes, Address::Node, vec![], Wires::plain(), &quiet),
-            run::<P, _>(worker, clock, &nodes, me, ports, wires, &quiet),
+            run::<P, _>(
+                node,
+                clock,
+                &nodes,
+                Address::Node,
+                vec![],
+                TransportFactory::plain(),
+                &quiet,
+            ),
+            run::<P, _>(worker, clock, &nodes, me, ports, transports, &quiet),
             run::<P, _>(agent, clock, &agents, me, vec![], dialling, &tell),
         ];
         let stop = Box::new(move || {
@@ -185,14 +195,15 @@ fn run<P: Platform, H: Host + Send + 'static>(
     post: &Post<H::Letter>,
     me: Address,
     ports: Vec<(Port, TcpListener)>,
-    wires: Wires,
+    transports: TransportFactory,
     log_sink: &LogSink,
 ) -> JoinHandle<()>
 where
     H::Letter: Send,
 {
     let (post, log_sink) = (post.clone(), Arc::clone(log_sink));
-    let wiring = Wiring { clock, post, me, ports, datagrams: None, wires, notes: log_sink };
+    let wiring =
+        Wiring { clock, post, me, ports, datagrams: None, wires: transports, notes: log_sink };
     spawn(move || {
         P::block_on(async { Driver::<P, _>::new(machine, wiring).unwrap().await }).unwrap();
     })

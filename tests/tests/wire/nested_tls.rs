@@ -5,10 +5,10 @@
 use crate::wire::kit::Authority;
 use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;
-use pico_shell::tls::Profile;
-use pico_shell::wire::{
-    Channel, Connect, ConnectRequest, Event, Origin, Session as _, Socket, Stop, Tls, Wire,
+use pico_io::transport::stream::{
+    Channel, Connect, ConnectRequest, Event, Origin, Session as _, Socket, Stop, Tls, Transport,
 };
+use pico_shell::tls::Profile;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::{ClientConfig, ServerConfig};
 use std::collections::VecDeque;
@@ -127,7 +127,7 @@ fn tls_through_an_https_proxy_delivers_all_data_before_either_layer_closes() {
         let request = ConnectRequest::new("pico.test:443", None, Some(profile("pico.test")));
         let connect = Connect::new(request.by_tls(profile("proxy.test")));
         let origin = Origin::Dialled("192.0.2.1:443".parse().unwrap());
-        let mut channel = Channel::new(origin, Wire::Connect(Box::new(connect)));
+        let mut channel = Channel::new(origin, Transport::Connect(Box::new(connect)));
         assert_eq!(channel.connected(), Event::Open);
         let (came, gone) = (VecDeque::new(), Vec::new());
         let mut socket = Narrow { most, calls: 0, came, gone, ended: false };

@@ -7,26 +7,28 @@ use pico_core::gossip::{Key, Ring};
 use pico_core::host::{self, Port};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Seed};
-use pico_shell::wire::{Event, Noise, Session as _, Wire, Wires};
+use pico_io::transport::stream::{Event, Noise, Session as _, Transport, TransportFactory};
 
-fn wires(key: u8, seed: u64) -> Wires {
+fn transports(key: u8, seed: u64) -> TransportFactory {
     let ring: Ring = [Key::new([key; 32])].into_iter().collect();
-    Wires::of(&ring, "pico", Seed::from_u64(seed))
+    TransportFactory::of(&ring, "pico", Seed::from_u64(seed))
 }
 
-fn noise(wire: Wire) -> Noise {
-    match wire {
-        Wire::Noise(noise) => *noise,
-        Wire::Plain | Wire::Tls(_) | Wire::Connect(_) => panic!("expected a Noise transport"),
+fn noise(transport: Transport) -> Noise {
+    match transport {
+        Transport::Noise(noise) => *noise,
+        Transport::Plain | Transport::Tls(_) | Transport::Connect(_) => {
+            panic!("expected a Noise transport")
+        }
     }
 }
 
 fn dialler(key: u8) -> Noise {
-    noise(wires(key, 1).dialled(host::Wire::Cluster))
+    noise(transports(key, 1).dialled(host::Transport::Cluster))
 }
 
 fn acceptor(key: u8) -> Noise {
-    noise(wires(key, 2).accepted(Port::Gossip))
+    noise(transports(key, 2).accepted(Port::Gossip))
 }
 
 fn outbox(bytes: &[u8]) -> Outbox {
@@ -69,13 +71,13 @@ fn pair() -> (Noise, Noise) {
 
 #[test]
 fn noise_encrypts_only_cluster_traffic_and_only_with_keys() {
-    let mut none = Wires::of(&Ring::default(), "pico", Seed::from_u64(1));
-    assert!(matches!(none.dialled(host::Wire::Cluster), Wire::Plain));
-    assert!(matches!(none.accepted(Port::Gossip), Wire::Plain));
-    let mut some = wires(1, 1);
-    assert!(matches!(some.dialled(host::Wire::Plain), Wire::Plain));
+    let mut none = TransportFactory::of(&Ring::default(), "pico", Seed::from_u64(1));
+    assert!(matches!(none.dialled(host::Transport::Cluster), Transport::Plain));
+    assert!(matches!(none.accepted(Port::Gossip), Transport::Plain));
+    let mut some = transports(1, 1);
+    assert!(matches!(some.dialled(host::Transport::Plain), Transport::Plain));
     for port in [Port::Proxy, Port::Upstream, Port::Admin] {
-        assert!(matches!(some.accepted(port), Wire::Plain), "{port:?}");
+        assert!(matches!(some.accepted(port), Transport::Plain), "{port:?}");
     }
 }
 
@@ -118,7 +120,7 @@ fn replayed_handshake_is_rejected() {
     heard(&mut one);
     one.seal(&outbox(b"open, sesame"));
     let record = drain(&mut one);
-    let mut later = noise(wires(1, 3).accepted(Port::Gossip));
+    let mut later = noise(transports(1, 3).accepted(Port::Gossip));
     later.received(first);
     assert_eq!(heard(&mut later), []);
     later.received(record);

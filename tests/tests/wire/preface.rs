@@ -8,11 +8,12 @@ use pico_core::host::{ConnectionInfo, Fault, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, Side};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Instant, Outbox};
-use pico_io::transport::wire::preface::{Facts, Preface, Rejection, Verdict};
-use pico_shell::tls::TlsPort;
-use pico_shell::wire::{
-    Channel, Event, Origin, PendingHandshakes, Session as _, Socket, Stop, Tls, Wire, Wires,
+use pico_io::transport::stream::preface::{Facts, Preface, Rejection, Verdict};
+use pico_io::transport::stream::{
+    Channel, Event, Origin, PendingHandshakes, Session as _, Socket, Stop, Tls, Transport,
+    TransportFactory,
 };
+use pico_shell::tls::TlsPort;
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::server::Acceptor;
 use rustls::{ClientConfig, ServerConfig};
@@ -70,7 +71,7 @@ impl Preface for ServerName {
         let Ok(Some(hello)) = acceptor.accept() else { return Verdict::Reject(INVALID) };
         facts.info.server_name = hello.client_hello().server_name().map(Into::into);
         match facts.info.server_name.as_deref() {
-            Some("raw.test") => Verdict::Select(0, Wire::Plain),
+            Some("raw.test") => Verdict::Select(0, Transport::Plain),
             _ => Verdict::Continue(0),
         }
     }
@@ -110,8 +111,8 @@ impl Accepted {
         Self { channel, socket: Pieces::default(), peer: None, info: None, data: Vec::new() }
     }
 
-    fn from(peer: &str, mut wires: Wires) -> Self {
-        Self::new(wires.accept(Port::Proxy, address(peer)))
+    fn from(peer: &str, mut transports: TransportFactory) -> Self {
+        Self::new(transports.accept(Port::Proxy, address(peer)))
     }
 
     /// Delivers the pieces one at a time, and reads after each until the channel stops.
@@ -179,14 +180,14 @@ fn conn() -> ConnId {
     ConnIds::new(Side::Accepted).issue()
 }
 
-fn with_header() -> Wires {
-    Wires::plain().with_preface(Port::Proxy, Arc::new(Header), 100)
+fn with_header() -> TransportFactory {
+    TransportFactory::plain().with_preface(Port::Proxy, Arc::new(Header), 100)
 }
 
 /// Returns a port that reads a header, then peeks at the server name, and then starts TLS.
-fn with_header_and_tls() -> Wires {
+fn with_header_and_tls() -> TransportFactory {
     let tls = vec![TlsPort::ready(Port::Proxy, Arc::clone(&CONFIGS.0))];
-    with_header().with_preface(Port::Proxy, Arc::new(ServerName), 100).secured(tls, 100)
+    with_header().with_preface(Port::Proxy, Arc::new(ServerName), 100).with_tls(tls, 100)
 }
 
 /// Returns a TLS client and its `ClientHello`.
@@ -273,21 +274,21 @@ fn invalid_oversized_and_truncated_prefaces_never_reach_the_state_machine() {
 
 #[test]
 fn pending_preface_shares_the_handshake_timeout_and_limit() {
-    let (mut wires, mut handshakes) = (with_header(), PendingHandshakes::default());
-    let mut channel = wires.accept(Port::Proxy, address(BALANCER));
+    let (mut transports, mut handshakes) = (with_header(), PendingHandshakes::default());
+    let mut channel = transports.accept(Port::Proxy, address(BALANCER));
     handshakes.track(Instant::ZERO, conn(), &channel);
     let due = Instant::ZERO + Duration::from_secs(10);
     assert_eq!((handshakes.count(Port::Proxy), handshakes.deadline()), (1, Some(due)));
-    assert_eq!(handshakes.late(due), Some(conn()));
+    assert_eq!(handshakes.pop_expired(due), Some(conn()));
     assert!(handshakes.report_failure(due, &mut channel, Some(HandshakeError::Late)).is_none());
-    assert!(!wires.is_full(49, 49) && wires.is_full(50, 50));
+    assert!(!transports.is_full(49, 49) && transports.is_full(50, 50));
 }
 
 #[test]
 fn port_with_optional_tls_accepts_both_plain_http_and_tls() {
     let session = || Tls::accept(Arc::clone(&CONFIGS.0)).unwrap().or_plain(true);
     let origin = Origin::Accepted(Port::Proxy, address(CLIENT));
-    let accept = || Accepted::new(Channel::new(origin, Wire::Tls(Box::new(session()))));
+    let accept = || Accepted::new(Channel::new(origin, Transport::Tls(Box::new(session()))));
     for request in [&b"GET / HTTP/1.1\r\n"[..], b"\r\nGET /"] {
         for pieces in splits(request) {
             let mut one = accept();

@@ -7,7 +7,9 @@ use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;
 use pico_core::host::Port;
 use pico_core::log_event::{HandshakeError, TlsError};
-use pico_shell::wire::{Channel, Event, Origin, Session as _, Socket, Stop, Tls, Wire};
+use pico_io::transport::stream::{
+    Channel, Event, Origin, Session as _, Socket, Stop, Tls, Transport,
+};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::server::WebPkiClientVerifier;
 use rustls::version::{TLS12, TLS13};
@@ -434,7 +436,7 @@ impl Socket for Slow {
 fn write_completes_only_when_the_socket_has_accepted_all_ciphertext() {
     let (mut one, two) = pair(&TLS13);
     let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
-    let mut channel = Channel::new(origin, Wire::Tls(Box::new(two)));
+    let mut channel = Channel::new(origin, Transport::Tls(Box::new(two)));
     let (mut socket, words) = (Slow { takes: 500, ..Slow::default() }, outbox(&[7; 1_000]));
     assert_eq!(channel.write(&mut socket, Some(&words)), Err(Stop::Pending));
     assert_eq!(words.committed(), 1_000, "the bytes must count as possibly sent");
@@ -455,7 +457,7 @@ fn write_completes_only_when_the_socket_has_accepted_all_ciphertext() {
 fn last_write_completes_only_when_the_socket_has_accepted_close_notify() {
     let (mut one, two) = pair(&TLS13);
     let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
-    let mut channel = Channel::new(origin, Wire::Tls(Box::new(two)));
+    let mut channel = Channel::new(origin, Transport::Tls(Box::new(two)));
     let (mut socket, data) = (Slow::default(), outbox(&[7; 100]));
     channel.finish();
     let result = (0..1_000).find_map(|_| {
@@ -471,7 +473,7 @@ fn last_write_completes_only_when_the_socket_has_accepted_close_notify() {
 fn encrypted_bytes_count_as_possibly_sent_unless_the_socket_accepted_none() {
     for (takes, seals, committed) in [(0, false, 0), (1, false, 1_000), (0, true, 1_000)] {
         let origin = Origin::Accepted(Port::Proxy, "127.0.0.1:9".parse().unwrap());
-        let mut channel = Channel::new(origin, Wire::Tls(Box::new(pair(&TLS13).1)));
+        let mut channel = Channel::new(origin, Transport::Tls(Box::new(pair(&TLS13).1)));
         let (mut socket, words) =
             (Slow { takes, seals, breaks: true, ..Slow::default() }, outbox(&[7; 1_000]));
         assert!(matches!(channel.write(&mut socket, Some(&words)), Err(Stop::Broken(_))));

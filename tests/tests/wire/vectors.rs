@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use pico_core::gossip::{Key, Ring};
 use pico_core::host::{self, Port};
 use pico_core::{Dice, Outbox, Seed};
-use pico_shell::wire::{Event, Noise, Session as _, Wire, Wires};
+use pico_io::transport::stream::{Event, Noise, Session as _, Transport, TransportFactory};
 use std::fs;
 use std::path::Path;
 
@@ -24,12 +24,12 @@ impl End {
         let secret = case.bytes(&format!("{role} secret"));
         assert_eq!(drawn(&seed), secret, "the secret generated from the seed of the {role}");
         let keys: Ring = case.all(&format!("{role} key")).map(key).collect();
-        let mut wires = Wires::of(&keys, case.word("cluster"), seed);
-        let wire = match role {
-            "dialler" => wires.dialled(host::Wire::Cluster),
-            _ => wires.accepted(Port::Gossip),
+        let mut transports = TransportFactory::of(&keys, case.word("cluster"), seed);
+        let transport = match role {
+            "dialler" => transports.dialled(host::Transport::Cluster),
+            _ => transports.accepted(Port::Gossip),
         };
-        let Wire::Noise(noise) = wire else { panic!("expected a Noise transport") };
+        let Transport::Noise(noise) = transport else { panic!("expected a Noise transport") };
         Self { noise: *noise, opened: false }
     }
 
@@ -44,15 +44,15 @@ impl End {
             }
             None => {}
         }
-        let wire: Vec<u8> = self.noise.outbox().pieces().flatten().copied().collect();
-        self.noise.sent(wire.len());
-        wire
+        let transport: Vec<u8> = self.noise.outbox().pieces().flatten().copied().collect();
+        self.noise.sent(transport.len());
+        transport
     }
 
     /// Decrypts received bytes and returns the plaintext, if any. An empty plaintext marks the end
     /// of the stream.
-    fn take(&mut self, wire: &[u8]) -> Option<Vec<u8>> {
-        self.noise.received(BytesMut::from(wire));
+    fn take(&mut self, transport: &[u8]) -> Option<Vec<u8>> {
+        self.noise.received(BytesMut::from(transport));
         let mut plain = None;
         while let Some(heard) = self.noise.poll().unwrap() {
             match heard {
@@ -133,7 +133,7 @@ fn noise_output_matches_vectors_from_an_independent_implementation() {
         println!("{}", case.word("case:"));
         let mut ends = [End::new("->", case), End::new("<-", case)];
         let mut lines = case.lines.iter().peekable();
-        while let Some((arrow, wire)) = lines.next() {
+        while let Some((arrow, transport)) = lines.next() {
             let from = match &**arrow {
                 "->" => 0,
                 "<-" => 1,
@@ -142,15 +142,15 @@ fn noise_output_matches_vectors_from_an_independent_implementation() {
             let plain = lines.next_if(|(name, _)| name == "=>").map(|(_, plain)| bytes(plain));
             let [one, two] = &mut ends;
             let (from, to) = if from == 0 { (one, two) } else { (two, one) };
-            let wire = bytes(wire);
-            assert_eq!(from.put(plain.as_deref()), wire, "{arrow}");
-            assert_eq!(to.take(&wire), plain, "{arrow}");
+            let transport = bytes(transport);
+            assert_eq!(from.put(plain.as_deref()), transport, "{arrow}");
+            assert_eq!(to.take(&transport), plain, "{arrow}");
             // An `also` line repeats the previous plaintext that many times, without listing
             // ciphertext.
             if let Some((_, count)) = lines.next_if(|(name, _)| name == "also") {
                 for _ in 0..count.parse::<u64>().unwrap() {
-                    let wire = from.put(plain.as_deref());
-                    assert_eq!(to.take(&wire), plain);
+                    let transport = from.put(plain.as_deref());
+                    assert_eq!(to.take(&transport), plain);
                 }
             }
         }

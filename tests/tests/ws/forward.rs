@@ -5,7 +5,7 @@
 mod resumption;
 
 use pico_core::agent::{BearerToken, Proxy};
-use pico_core::host::{Action, Fault, Host as _, Input, Port, Wire};
+use pico_core::host::{Action, Fault, Host as _, Input, Port, Transport};
 use pico_core::id::{ConnId, ConnIds, Side};
 use pico_core::internal::forward::{Failure, Forwarder, Message, Options, Report};
 use pico_core::internal::host::ATTEMPT_DELAY;
@@ -251,7 +251,7 @@ fn silent_ipv6_addresses_delay_ipv4_only_briefly() {
 
 #[test]
 fn only_the_first_tls_connection_is_upgraded_and_the_other_address_remains_a_fallback() {
-    let mut rig = Rig::new(Options { wire: Wire::Profile(0), ..options() });
+    let mut rig = Rig::new(Options { transport: Transport::Profile(0), ..options() });
     let (_, first) = (rig.accept("pico.example.com"), rig.connect(1));
     rig.wait(Limits::default().slow_dial);
     let second = rig.connect(2);
@@ -292,7 +292,7 @@ fn server_that_selects_another_subprotocol_gets_no_data() {
 
 #[test]
 fn a_proxy_is_dialed_instead_of_the_server_and_its_refusal_is_final() {
-    let proxy = Proxy { host: "proxy".into(), port: 80, wire: Wire::Profile(0) };
+    let proxy = Proxy { host: "proxy".into(), port: 80, wire: Transport::Profile(0) };
     let mut rig = Rig::new(Options { proxy: Some(proxy), ..options() });
     let (_, conn) = (rig.accept("proxy"), rig.connect(1));
     assert!(rig.machine.outbox(conn).is_none());

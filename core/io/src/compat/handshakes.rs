@@ -1,6 +1,6 @@
 //! The released way to record a failed Noise handshake.
 
-use crate::transport::wire::PendingHandshakes;
+use crate::transport::stream::PendingHandshakes;
 
 impl PendingHandshakes {
     /// Records a failed Noise handshake. Returns `None` if it should not be logged, or else the

@@ -1,10 +1,12 @@
 //! The former names of renamed methods.
 
 use crate::sys::clock::Clock;
-use crate::transport::stream::Channel;
-use crate::transport::wire::{Channel, PendingHandshakes};
+use crate::transport::stream::{Channel, DialProfile, PendingHandshakes, TransportFactory};
+use crate::transport::tls::TlsPort;
+use pico_core::id::ConnId;
 use pico_core::log_event::{HandshakeError, LogEvent};
 use pico_core::{Instant, UnixTime};
+use std::sync::Arc;
 
 impl Channel {
     #[doc(hidden)]
@@ -32,5 +34,27 @@ impl PendingHandshakes {
         why: Option<HandshakeError>,
     ) -> Option<LogEvent> {
         self.report_failure(now, channel, why)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `pop_expired`")]
+    pub fn late(&mut self, now: Instant) -> Option<ConnId> {
+        self.pop_expired(now)
+    }
+}
+
+impl TransportFactory {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_tls`")]
+    #[must_use]
+    pub fn secured(self, tls: Vec<Arc<TlsPort>>, connections: usize) -> Self {
+        self.with_tls(tls, connections)
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `with_dial_profiles`")]
+    #[must_use]
+    pub fn dialling(self, profiles: Arc<[DialProfile]>) -> Self {
+        self.with_dial_profiles(profiles)
     }
 }

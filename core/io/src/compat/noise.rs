@@ -1,6 +1,6 @@
 //! Inherent versions of the [`Session`] methods of [`Noise`], for callers that predate the trait.
 
-use crate::transport::wire::{Event, Noise, Session};
+use crate::transport::stream::{Event, Noise, Session};
 use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::log_event::HandshakeError;

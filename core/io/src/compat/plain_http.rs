@@ -1,6 +1,8 @@
 //! The released way to accept plain HTTP on a TLS port: a flag on the TLS session.
 
-use crate::transport::wire::{Channel, Origin, PlainHttp, Preface, Tls, Wire, Wires};
+use crate::transport::stream::{
+    Channel, Origin, PlainHttp, Preface, Tls, Transport, TransportFactory,
+};
 use pico_core::host::Port;
 use std::mem;
 use std::sync::Arc;
@@ -14,24 +16,27 @@ impl Tls {
     }
 }
 
-impl Wires {
+impl TransportFactory {
     /// Creates the transport for a connection accepted on `port`. [`accept`](Self::accept) creates
     /// the connection's channel in one step.
-    pub fn accepted(&mut self, port: Port) -> Wire {
-        let mut wire = self.transport(port);
-        if let Wire::Tls(tls) = &mut wire {
+    pub fn accepted(&mut self, port: Port) -> Transport {
+        let mut transport = self.transport(port);
+        if let Transport::Tls(tls) = &mut transport {
             tls.or_plain = self.accepts_plain(port);
         }
-        wire
+        transport
     }
 }
 
 impl Channel {
     /// Creates the channel for a connection that was accepted or is being dialed.
-    pub fn new(origin: Origin, mut wire: Wire) -> Self {
-        let or_plain =
-            if let Wire::Tls(tls) = &mut wire { mem::take(&mut tls.or_plain) } else { false };
+    pub fn new(origin: Origin, mut transport: Transport) -> Self {
+        let or_plain = if let Transport::Tls(tls) = &mut transport {
+            mem::take(&mut tls.or_plain)
+        } else {
+            false
+        };
         let preface = or_plain.then(|| Arc::new(PlainHttp) as Arc<dyn Preface>);
-        Self::with_prefaces(origin, wire, preface.into_iter().collect())
+        Self::with_prefaces(origin, transport, preface.into_iter().collect())
     }
 }

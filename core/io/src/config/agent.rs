@@ -41,8 +41,8 @@ use crate::parse::address::service;
 use crate::parse::secret;
 use crate::parse::yaml::LISTENERS;
 use crate::transport::proxy::{ProxyChoice, ProxyUrl};
+use crate::transport::stream::DialProfile;
 use crate::transport::tls::{ClientTls, SuppliedTls};
-use crate::transport::wire::DialProfile;
 use pico_core::Limits;
 use pico_core::agent::{
     HealthCheck, HostHeader, Listener, Options, Server, Settings, service_name,
@@ -79,7 +79,7 @@ pub struct Agent {
     /// The file from which the token is read, if any.
     #[doc(hidden)]
     pub token_file: Option<PathBuf>,
-    /// TLS and proxy settings for outbound connections. Each `Wire::Profile` is an index into
+    /// TLS and proxy settings for outbound connections. Each `Transport::Profile` is an index into
     /// this list.
     pub(crate) profiles: Vec<DialProfile>,
     /// Whether the connection to the server uses TLS.
@@ -297,10 +297,11 @@ impl Agent {
     pub fn warnings(&self) -> Vec<Warning> {
         let mut all: Vec<_> = self.warnings.iter().cloned().map(Warning::Setting).collect();
         let listeners = self.settings.listeners.iter().map(|listener| &listener.service);
-        let routes = self.routes.iter().map(|route| (&route.backend.service, &route.backend.wire));
-        for (service, wire) in listeners.zip(&self.settings.service_wires).chain(routes) {
-            if self.tls_of(*wire).is_some_and(|profile| profile.config.tls.insecure) {
-                all.push(Warning::VerificationDisabled(service_name(service, *wire)));
+        let routes =
+            self.routes.iter().map(|route| (&route.backend.service, &route.backend.transport));
+        for (service, transport) in listeners.zip(&self.settings.service_wires).chain(routes) {
+            if self.tls_of(*transport).is_some_and(|profile| profile.config.tls.insecure) {
+                all.push(Warning::VerificationDisabled(service_name(service, *transport)));
             }
         }
         let has_rules = self.routes.iter().any(|route| !route.backend.headers.is_empty());
@@ -336,10 +337,10 @@ impl Agent {
         tls: Option<ClientTls>,
         http_version: HttpVersion,
     ) -> Result<(), Vec<String>> {
-        let (wire, http2) =
-            self.add_service_wires(tls, &listener.service, &listener.host_header)?;
+        let (transport, http2) =
+            self.add_service_transports(tls, &listener.service, &listener.host_header)?;
         self.settings.listeners.push(listener);
-        self.settings.service_wires.push(wire);
+        self.settings.service_wires.push(transport);
         self.settings.service_protocols.push(http_version.to_protocol(http2));
         Ok(())
     }

@@ -12,12 +12,12 @@ use crate::parse::address::{format_host_port, split_tls};
 use crate::parse::secret;
 use crate::parse::yaml::LISTENERS;
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
+use crate::transport::stream::{ConnectRequest, DialProfile};
 use crate::transport::tls::{ClientTls, Profile, SuppliedTls};
-use crate::transport::wire::{ConnectRequest, DialProfile};
 use pico_core::Limits;
 use pico_core::agent::{BearerToken, Proxy, Server};
 use pico_core::head::valid_target;
-use pico_core::host::Wire;
+use pico_core::host::Transport;
 use pico_core::internal::forward::Options;
 use pico_core::internal::resume::Budget;
 use pico_core::routing::EndpointId;
@@ -113,7 +113,7 @@ impl Forward {
         Options {
             endpoint,
             server: self.server.clone(),
-            wire: if self.secure { PROFILE } else { Wire::Plain },
+            transport: if self.secure { PROFILE } else { Transport::Plain },
             proxy,
             token: self.token.clone().map(BearerToken),
             grace: self.grace,
@@ -238,7 +238,7 @@ fn item_listener(
 }
 
 /// The transport that refers to [`Forward::profile`].
-const PROFILE: Wire = Wire::Profile(0);
+const PROFILE: Transport = Transport::Profile(0);
 const PROXY_URL: &str = "proxy-url";
 
 /// All configuration keys of `pico forward`.

@@ -9,7 +9,7 @@ use super::udp::{ServiceSocket, Udp};
 use crate::sys::platform::{Platform, Stream};
 use crate::sys::send_tuning::SendTuning;
 use crate::sys::{listen, notsent_lowat};
-use crate::transport::wire::{self, Channel, Event, Origin, Stop};
+use crate::transport::stream::{self, Channel, Event, Origin, Stop};
 use bytes::{Buf as _, BytesMut};
 use pico_core::host::Fault;
 use pico_core::id::ConnId;
@@ -286,7 +286,7 @@ impl<P: Platform> Connection<P> {
         &'a mut self,
         turn: u64,
         buffer: &'a mut ReadBuffer,
-    ) -> Option<(&'a mut Channel, impl wire::Socket)> {
+    ) -> Option<(&'a mut Channel, impl stream::Socket)> {
         let Self { socket, channel, reader, writer, slot, closing, tuning, .. } = self;
         let Socket::Open(stream) = socket else { return None };
         let io = Io { stream, reader, writer, buffer, closing, tuning };
@@ -294,7 +294,7 @@ impl<P: Platform> Connection<P> {
     }
 }
 
-impl<S: Stream> wire::Socket for Io<'_, S> {
+impl<S: Stream> stream::Socket for Io<'_, S> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         let space = self.buffer.space();
         let context = &mut Context::from_waker(self.reader);
@@ -323,7 +323,7 @@ impl<S: Stream> wire::Socket for Io<'_, S> {
     }
 }
 
-impl wire::Socket for PipeIo<'_> {
+impl stream::Socket for PipeIo<'_> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         retry_interrupted(|| self.end.poll_read(&mut Context::from_waker(self.waker)))
     }

@@ -3,7 +3,7 @@
 use super::connection::fault;
 use super::ready::{Ready, Token};
 use crate::sys::platform::{Datagrams as _, Platform};
-use crate::transport::wire::Stop;
+use crate::transport::stream::Stop;
 use bytes::BytesMut;
 use pico_core::host::{DATAGRAM_MAX, Fault};
 use std::io::{self, ErrorKind};

@@ -31,7 +31,7 @@ pub mod udp;
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::{Platform, Timer as _};
-use crate::transport::wire::Wires;
+use crate::transport::stream::TransportFactory;
 use acceptor::Acceptor;
 use datagrams::Datagrams;
 use mail::Post;
@@ -61,7 +61,7 @@ pub struct Wiring<L> {
     /// A bound, non-blocking UDP socket, if the state machine uses datagrams.
     pub datagrams: Option<UdpSocket>,
     /// The factory for the transports (plain, TLS or Noise) of this driver's connections.
-    pub wires: Wires,
+    pub wires: TransportFactory,
     /// The callback that receives the state machine's events.
     pub notes: LogSink,
 }
@@ -73,8 +73,17 @@ impl<L> Wiring<L> {
     /// Creates a configuration without listeners or encryption that discards all events.
     #[doc(hidden)]
     pub fn plain(clock: Clock, post: &Post<L>, me: Address) -> Self {
-        let (post, log_sink, wires) = (post.clone(), Arc::new(|_| ()), Wires::plain());
-        Self { clock, post, me, ports: Vec::new(), datagrams: None, wires, notes: log_sink }
+        let (post, log_sink, transports) =
+            (post.clone(), Arc::new(|_| ()), TransportFactory::plain());
+        Self {
+            clock,
+            post,
+            me,
+            ports: Vec::new(),
+            datagrams: None,
+            wires: transports,
+            notes: log_sink,
+        }
     }
 }
 
@@ -99,7 +108,8 @@ impl<P: Platform, H: Host> Driver<P, H> {
     /// Creates a driver for `host`. Call this inside [`Platform::block_on`], on the thread that
     /// will poll the driver.
     pub fn new(host: H, wiring: Wiring<H::Letter>) -> io::Result<Self> {
-        let Wiring { clock, post, me, ports, datagrams, wires, notes: log_sink } = wiring;
+        let Wiring { clock, post, me, ports, datagrams, wires: transports, notes: log_sink } =
+            wiring;
         let ready = match post.mailbox(me) {
             Some(mailbox) => Arc::clone(&mailbox.ready),
             None => {
@@ -115,7 +125,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
         let datagrams = datagrams.map(|bound| Datagrams::open(bound, &ready)).transpose()?;
         let alarm = DeadlineTimer::new(ready.waker(Token::Alarm));
         let udp_ports = post.mailbox(me).map(mail::Mailbox::take_udp_ports).unwrap_or_default();
-        let mut sockets = Sockets::new(ready, post, me, acceptors, datagrams, wires, log_sink);
+        let mut sockets = Sockets::new(ready, post, me, acceptors, datagrams, transports, log_sink);
         udp_ports.into_iter().try_for_each(|port| sockets.udp.ports.open(port))?;
         Ok(Self { host, sockets, alarm, clock, sources: Vec::new() })
     }

@@ -7,7 +7,7 @@ use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::{Platform, Signals as _};
 use crate::sys::thread::{lock, spawn};
-use crate::transport::wire::Wires;
+use crate::transport::stream::TransportFactory;
 use pico_core::host::{Address, Host, Port};
 use pico_core::id::WorkerId;
 use pico_core::{Instant, Seed};
@@ -111,11 +111,11 @@ impl<L: Send + 'static> MachineThread<L> {
     pub fn start<P: Platform, H: Host<Letter = L> + 'static>(
         name: &str,
         ports: Vec<(Port, TcpListener)>,
-        wires: Wires,
+        transports: TransportFactory,
         make: impl FnOnce(Instant) -> H + Send + 'static,
     ) -> io::Result<Self> {
         let (clock, post, mut threads) = (Clock::start(), Post::new(1), Threads::default());
-        let wiring = Wiring { ports, wires, ..Wiring::plain(clock, &post, ME) };
+        let wiring = Wiring { ports, wires: transports, ..Wiring::plain(clock, &post, ME) };
         threads.spawn::<P, _>(name, wiring, move || make(clock.now()), |_| ())?;
         Ok(Self { post, threads })
     }

@@ -29,10 +29,10 @@ use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::sys::udp::PublicSocket;
 use crate::sys::{half_open, unix_socket};
-use crate::transport::wire::{Channel, Event, Origin, PendingHandshakes, Stop, Wires};
+use crate::transport::stream::{Channel, Event, Origin, PendingHandshakes, Stop, TransportFactory};
 use listeners::{Listeners, Occupancy};
 use messages::{Aborted, Messages};
-use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, PortChange, Wire};
+use pico_core::host::{Action, Address, Fault, Host, Input, Notice, Port, PortChange, Transport};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::internal::agent::InProcess;
 use pico_core::internal::server::Protocol;
@@ -65,7 +65,7 @@ pub(crate) struct Sockets<P: Platform, L> {
     network: NetworkWatch,
     retransmissions: Retransmissions,
     resets: DelayedResets<P::Stream>,
-    wires: Wires,
+    transports: TransportFactory,
     handshakes: PendingHandshakes,
     resolver: Resolver<P>,
     buffer: ReadBuffer,
@@ -84,7 +84,7 @@ impl<P: Platform, L> Sockets<P, L> {
         me: Address,
         acceptors: Vec<Acceptor<P>>,
         datagrams: Option<Datagrams<P>>,
-        wires: Wires,
+        transports: TransportFactory,
         log_sink: LogSink,
     ) -> Self {
         let listeners = Listeners::new(acceptors, post.balancer(me));
@@ -109,7 +109,7 @@ impl<P: Platform, L> Sockets<P, L> {
             network: NetworkWatch::default(),
             retransmissions: Retransmissions::default(),
             resets: DelayedResets::new(),
-            wires,
+            transports,
             handshakes: PendingHandshakes::default(),
             resolver: Resolver::new(),
             buffer: ReadBuffer::default(),
@@ -134,7 +134,7 @@ impl<P: Platform, L> Sockets<P, L> {
         for conn in self.freed.drain(..) {
             self.ids.release(conn);
         }
-        while let Some(conn) = self.handshakes.late(now) {
+        while let Some(conn) = self.handshakes.pop_expired(now) {
             self.notify_handshake_failure(host, conn);
             self.report_handshake_failure(conn, Some(HandshakeError::Late));
             self.remove_connection(conn);
@@ -205,11 +205,11 @@ impl<P: Platform, L> Sockets<P, L> {
         let port = self.listeners.port(index).ok_or(Stop::Pending)?;
         loop {
             let (connections, handshakes) = (self.connections.len(), self.handshakes.count(port));
-            let full = self.wires.is_full(handshakes, connections);
+            let full = self.transports.is_full(handshakes, connections);
             let occupancy = Occupancy { connections, handshakes, full };
             let (stream, peer) =
                 self.listeners.accept(self.now, index, occupancy, &mut self.scheduler)?;
-            let (conn, channel) = (self.ids.issue(), self.wires.accept_at(index, port, peer));
+            let (conn, channel) = (self.ids.issue(), self.transports.accept_at(index, port, peer));
             let known = channel.is_known();
             self.handshakes.track(self.now, conn, &channel);
             self.add_connection(conn, Socket::Open(stream), channel);
@@ -257,7 +257,7 @@ impl<P: Platform, L> Sockets<P, L> {
 
     pub(super) fn adopt(&mut self, end: DriverEnd, peer: SocketAddr) {
         let (conn, port) = (self.ids.issue(), Port::Proxy);
-        let channel = Wires::plain().accept(port, peer);
+        let channel = TransportFactory::plain().accept(port, peer);
         self.add_connection(conn, Socket::Pipe(end), channel);
         self.scheduler.push(Input::Accepted { conn, port, peer });
     }
@@ -470,26 +470,29 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
 
     fn act(&mut self, host: &H, action: Action<H::Letter>) {
         match action {
-            Action::Dial { conn, to, wire } => {
+            Action::Dial { conn, to, wire: transport } => {
                 let options = host.socket_options(conn);
                 if options.watch_route {
                     self.network.watch(self.now, to.ip());
                 }
-                let (socket, wire) = match InProcess::index_of(wire) {
-                    Some(index) => (Socket::Pipe(self.messages.post.dial(index, to)), Wire::Plain),
-                    None if let Some(path) = options.unix_path => {
-                        (Socket::Dialing(Box::pin(unix_socket::connect::<P>(path.into()))), wire)
+                let (socket, transport) = match InProcess::index_of(transport) {
+                    Some(index) => {
+                        (Socket::Pipe(self.messages.post.dial(index, to)), Transport::Plain)
                     }
+                    None if let Some(path) = options.unix_path => (
+                        Socket::Dialing(Box::pin(unix_socket::connect::<P>(path.into()))),
+                        transport,
+                    ),
                     None if options.udp => match ServiceSocket::connect(to) {
-                        Ok(socket) => (Socket::Udp(Box::new(socket)), wire),
-                        Err(error) => (Socket::Dialing(Box::pin(async { Err(error) })), wire),
+                        Ok(socket) => (Socket::Udp(Box::new(socket)), transport),
+                        Err(error) => (Socket::Dialing(Box::pin(async { Err(error) })), transport),
                     },
                     None if options.half_open => {
-                        (Socket::Dialing(Box::pin(half_open::connect::<P>(to))), wire)
+                        (Socket::Dialing(Box::pin(half_open::connect::<P>(to))), transport)
                     }
-                    None => (Socket::Dialing(Box::pin(P::connect(to))), wire),
+                    None => (Socket::Dialing(Box::pin(P::connect(to))), transport),
                 };
-                let channel = self.wires.dial(to, wire);
+                let channel = self.transports.dial(to, transport);
                 self.add_connection(conn, socket, channel);
             }
             Action::Resolve { ask, host, port } => {

@@ -6,8 +6,8 @@ use crate::driver::mail::Post;
 use crate::driver::{Driver, Wiring, process};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
+use crate::transport::stream::TransportFactory;
 use crate::transport::tls::SuppliedTls;
-use crate::transport::wire::Wires;
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::forward::{Failure, Forwarder, Message, Report};
@@ -58,10 +58,14 @@ pub fn forwarder<P: Platform>(
 ) -> io::Result<Driver<P, Forwarder>> {
     let limits = Arc::new(config.limits.clone());
     let machine = Forwarder::new(config.options(endpoint.clone()), process::seed()?, limits);
-    let wires = Wires::plain().dialling(config.profile.iter().cloned().collect());
+    let transports =
+        TransportFactory::plain().with_dial_profiles(config.profile.iter().cloned().collect());
     let ports = listeners.into_iter().map(|listener| (Port::Proxy, listener)).collect();
     let me = Address::Worker(WorkerId(me));
-    Driver::new(machine, Wiring { ports, wires, ..Wiring::plain(Clock::start(), post, me) })
+    Driver::new(
+        machine,
+        Wiring { ports, wires: transports, ..Wiring::plain(Clock::start(), post, me) },
+    )
 }
 
 /// Forwards `stream` until it has closed. Calls `on_open` once the service has accepted the

@@ -12,7 +12,7 @@ use crate::run::server::{Plan, watch_for_exit};
 use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::sys::thread::{lock, spawn};
-use crate::transport::wire::Wires;
+use crate::transport::stream::TransportFactory;
 use pico_core::host::Port;
 use pico_core::internal::server::ToNode;
 use pico_core::log_event::LogEvent;
@@ -162,8 +162,12 @@ impl Front {
         let (address, directory) = (listener.local_addr()?, Arc::new(vec![None; slots].into()));
         let (ports, shared) = (vec![(Port::Proxy, listener)], Arc::clone(&directory));
         let make = |now| Balancer::following(now, shared);
-        let thread =
-            process::MachineThread::start::<P, _>("pico-balancer", ports, Wires::plain(), make)?;
+        let thread = process::MachineThread::start::<P, _>(
+            "pico-balancer",
+            ports,
+            TransportFactory::plain(),
+            make,
+        )?;
         Ok(Self { address, directory, thread: Some(thread) })
     }
 

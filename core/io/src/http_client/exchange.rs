@@ -3,11 +3,11 @@
 use super::{Error, machine};
 use crate::driver::process::MachineThread;
 use crate::sys::platform::Platform;
-use crate::transport::wire::{DialProfile, Wires};
+use crate::transport::stream::{DialProfile, TransportFactory};
 use bytes::BytesMut;
 use pico_core::Limits;
 use pico_core::head::{Fields, RequestHead, ResponseHead};
-use pico_core::host::{Action, App, Fault, Input, Io, Wire};
+use pico_core::host::{Action, App, Fault, Input, Io, Transport};
 use pico_core::http1::client as http1;
 use pico_core::id::ConnId;
 use pico_core::internal::host::{ATTEMPT_DELAY, Race};
@@ -66,13 +66,15 @@ impl Handle {
         profile: Option<DialProfile>,
         connect_timeout: Duration,
     ) -> io::Result<Self> {
-        let wire = if profile.is_some() { Wire::Profile(0) } else { Wire::Plain };
+        let transport = if profile.is_some() { Transport::Profile(0) } else { Transport::Plain };
         let has_proxy = matches!(profile, Some(DialProfile::Connect(_)));
-        let wires = Wires::plain().dialling(profile.into_iter().collect());
+        let transports =
+            TransportFactory::plain().with_dial_profiles(profile.into_iter().collect());
         let limits = Arc::new(Limits { dial_timeout: connect_timeout, ..Limits::default() });
         let client =
-            Client { io: Io::default(), limits, wire, has_proxy, pending: BTreeMap::new() };
-        let client = MachineThread::start::<P, _>("pico-client", Vec::new(), wires, |_| client)?;
+            Client { io: Io::default(), limits, transport, has_proxy, pending: BTreeMap::new() };
+        let client =
+            MachineThread::start::<P, _>("pico-client", Vec::new(), transports, |_| client)?;
         Ok(Self { client, count: 0 })
     }
 
@@ -135,7 +137,7 @@ impl Exchange {
 struct Client {
     io: Io<Self>,
     limits: Arc<Limits>,
-    wire: Wire,
+    transport: Transport,
     has_proxy: bool,
     pending: BTreeMap<u64, Pending>,
 }
@@ -151,14 +153,15 @@ enum Timer {
 impl Client {
     /// Dials the next address, or reports the failure if all attempts have failed.
     fn dial_next(&mut self, exchange: u64) {
-        let Self { io, limits, wire, pending, .. } = self;
+        let Self { io, limits, transport, pending, .. } = self;
         let Some(Pending { race, head, events, .. }) = pending.get_mut(&exchange) else { return };
         race.start_next(|to| {
             let (now, kind) = (io.clock.now(), head.fields.get("content-type").unwrap_or_default());
-            let (http2, tls) = (kind.starts_with(b"application/grpc"), *wire != Wire::Plain);
+            let (http2, tls) =
+                (kind.starts_with(b"application/grpc"), *transport != Transport::Plain);
             let http = machine::Client::new(now, Arc::clone(limits), http2, tls);
             let conn = io.reserve(http, (exchange, events.clone()));
-            io.actions.push_back(Action::Dial { conn, to, wire: *wire });
+            io.actions.push_back(Action::Dial { conn, to, wire: *transport });
             io.timers.set(Timer::Connect(conn), now + limits.dial_timeout);
             io.timers.set(Timer::NextAttempt(exchange), now + ATTEMPT_DELAY);
             conn
@@ -172,7 +175,7 @@ impl Client {
     /// Handles the end of a TCP handshake.
     fn on_connected(&mut self, conn: ConnId) {
         let Some(exchange) = self.io.conns.get(conn).map(|held| held.own.0) else { return };
-        if self.wire == Wire::Plain {
+        if self.transport == Transport::Plain {
             self.on_established(conn);
         } else if self.has_proxy {
             // Repeating wrong credentials at another address could lock the account.

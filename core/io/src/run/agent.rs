@@ -12,7 +12,7 @@ use crate::driver::process::{self, Threads};
 use crate::driver::{Driver, LogSink, Wiring, udp};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
-use crate::transport::wire::Wires;
+use crate::transport::stream::TransportFactory;
 use pico_core::Seed;
 use pico_core::agent::{AgentMachine as Machine, Message};
 use pico_core::event::Event;
@@ -31,7 +31,7 @@ pub struct Plan {
     seed: Seed,
     admin: Option<agent_admin::Bound>,
     /// The transport factory, of which each worker gets a clone.
-    wires: Wires,
+    transports: TransportFactory,
     reload: Option<Reload>,
     authority: Option<String>,
     folders: Folders,
@@ -55,7 +55,8 @@ impl Plan {
         let (clock, seed) = (Clock::start(), process::seed()?);
         let post = Post::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::Bound::new).transpose()?;
-        let wires = Wires::plain().dialling(agent.profiles.clone().into());
+        let transports =
+            TransportFactory::plain().with_dial_profiles(agent.profiles.clone().into());
         Ok(Self {
             agent,
             clock,
@@ -63,7 +64,7 @@ impl Plan {
             log_sink,
             seed,
             admin,
-            wires,
+            transports,
             reload: None,
             authority: None,
             folders,
@@ -211,7 +212,7 @@ impl Plan {
             let token = token_file::watch(agent, post.clone())?;
             return Ok(token.into_iter().chain(users_file::watch(&agent.users, post)?).collect());
         };
-        let workers = (post, self.wires.clone(), workers);
+        let workers = (post, self.transports.clone(), workers);
         let folders = std::mem::take(&mut self.folders);
         let watcher = agent_reload::watch(reload, agent, Arc::clone(exposed), folders, workers)?;
         #[cfg(unix)]
@@ -249,8 +250,15 @@ impl Plan {
             let machine = Machine::new(self.clock.now(), options, seed, limits)
                 .map_err(|why| Refusal(why.to_string()))?;
             let me = Address::Worker(WorkerId(me));
-            let wires = self.wires.clone();
-            Ok((machine, Wiring { wires, notes: log_sink, ..Wiring::plain(self.clock, &post, me) }))
+            let transports = self.transports.clone();
+            Ok((
+                machine,
+                Wiring {
+                    wires: transports,
+                    notes: log_sink,
+                    ..Wiring::plain(self.clock, &post, me)
+                },
+            ))
         };
         (0..).zip(merged_sinks(workers, &self.log_sink)).map(worker).collect()
     }

@@ -6,7 +6,7 @@ use crate::driver::mail::Post;
 use crate::login;
 use crate::state::Storage;
 use crate::sys::clock::Clock;
-use crate::transport::wire::preface::Passthrough;
+use crate::transport::stream::preface::Passthrough;
 use pico_core::agent;
 use pico_core::host::Address;
 use pico_core::id::WorkerId;

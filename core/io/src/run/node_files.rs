@@ -10,8 +10,8 @@ use crate::log;
 use crate::login::Service;
 use crate::sys::clock::Clock;
 use crate::sys::reload::POLL_INTERVAL;
+use crate::transport::stream::TransportFactory;
 use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
-use crate::transport::wire::Wires;
 use pico_core::endpoints::Rules;
 use pico_core::gossip::{Key, Ring};
 use pico_core::host::Address;
@@ -32,7 +32,7 @@ use std::time::Duration;
 /// startup and whenever they change. `listed` holds the certificate files that the node started with.
 pub(super) fn watch(
     server: &Server,
-    wires: Wires,
+    transports: TransportFactory,
     post: Post<Message>,
     mut listed: Arc<Vec<Row>>,
     invites: Arc<Invites>,
@@ -73,7 +73,7 @@ pub(super) fn watch(
             let (key, kept) = ("cluster.keys-file", "the previous keys remain in use");
             let apply = |keys: Ring| {
                 let count = keys.len();
-                wires.set_keys(&keys);
+                transports.set_keys(&keys);
                 post.to_node(cluster_keys_digest(&keys));
                 post.send(Address::Node, Message::set_cluster_keys(keys));
                 log::file_reloaded(key, Some(count));

@@ -1,7 +1,7 @@
 //! Selects the prefaces that read the first bytes of a node's connections.
 
-use crate::transport::wire::Wires;
-use crate::transport::wire::preface::{
+use crate::transport::stream::TransportFactory;
+use crate::transport::stream::preface::{
     FixedEndpoint, Passthrough, Preface, ProxyHeader, ProxyProtocol,
 };
 use pico_core::host::Port;
@@ -14,12 +14,12 @@ use std::sync::Arc;
 /// `fixed_ports` has the endpoint of each fixed port, and whether the port requires the PROXY
 /// protocol. The fixed ports must be the worker's first listeners, in the same order.
 pub fn install(
-    mut wires: Wires,
+    mut transports: TransportFactory,
     config: &NodeConfig,
     proxy_protocol: ProxyProtocol,
     fixed_ports: Vec<(EndpointId, bool)>,
     passthrough: Arc<Passthrough>,
-) -> Wires {
+) -> TransportFactory {
     let connections = config.limits.connections;
     let proxies = config.layer4_networks();
     let header = |name| -> Arc<dyn Preface> { Arc::new(ProxyHeader::new(name, proxies.to_vec())) };
@@ -29,18 +29,18 @@ pub fn install(
         (Port::Upstream, "upstream", proxy_protocol.upstream),
     ] {
         if enabled {
-            wires = wires.with_preface(port, header(name), connections);
+            transports = transports.with_preface(port, header(name), connections);
         }
     }
     // Some load balancers also send the header in their checks of `/ready`.
     if proxy_protocol.proxy || proxy_protocol.upstream || fixed_ports.iter().any(|port| port.1) {
         let header = ProxyHeader::new("admin", proxies.to_vec()).optional();
-        wires = wires.with_preface(Port::Admin, Arc::new(header), connections);
+        transports = transports.with_preface(Port::Admin, Arc::new(header), connections);
     }
     for (index, (endpoint, has_header)) in fixed_ports.into_iter().enumerate() {
         let mut prefaces = Vec::from_iter(has_header.then(|| header("tcp")));
         prefaces.push(Arc::new(FixedEndpoint(endpoint)));
-        wires = wires.with_listener(index, prefaces);
+        transports = transports.with_listener(index, prefaces);
     }
-    wires.with_preface(Port::Proxy, passthrough, connections)
+    transports.with_preface(Port::Proxy, passthrough, connections)
 }

@@ -16,8 +16,8 @@ use crate::sys::hangup;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
 use crate::sys::udp::PublicSocket;
-use crate::transport::wire::Wires;
-use crate::transport::wire::preface::Passthrough;
+use crate::transport::stream::TransportFactory;
+use crate::transport::stream::preface::Passthrough;
 use crate::{admin, log, login};
 use pico_core::Seed;
 use pico_core::event::Event;
@@ -56,7 +56,7 @@ pub struct Plan {
     gossip: (TcpListener, UdpSocket),
     membership: Membership,
     /// Holds the cluster keys. Each driver gets a fork.
-    wires: Wires,
+    transports: TransportFactory,
     /// The state directory and the records that were found in it.
     state: Option<(StateDir, Vec<Record>)>,
     acme: Option<acme::Plan>,
@@ -149,7 +149,7 @@ impl Plan {
             written.map_err(|why| Refusal(format!("cluster.revocations-file: {why}")))?;
         }
         Ok(Self {
-            wires: Wires::of(&server.ring, &server.cluster, seed.clone()),
+            transports: TransportFactory::of(&server.ring, &server.cluster, seed.clone()),
             passthrough: Arc::new(Passthrough::new(&server.node_config())),
             server,
             clock,
@@ -277,8 +277,9 @@ impl Plan {
         let verifier = self.verifier::<P>()?;
         let files = Arc::clone(&config.certificate_files);
         drop(config);
-        let (wires, mailboxes) = (self.wires.clone(), self.post.clone());
-        let watcher = node_files::watch(&self.server, wires, mailboxes, files, invites, login)?;
+        let (transports, mailboxes) = (self.transports.clone(), self.post.clone());
+        let watcher =
+            node_files::watch(&self.server, transports, mailboxes, files, invites, login)?;
         let acme = self.acme.take().map(|acme| {
             let outputs = (self.post.clone(), watcher.clone());
             acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, &node.0)
@@ -383,14 +384,19 @@ impl Plan {
         let at = u64::try_from(mailbox_index(me)).unwrap_or(u64::MAX);
         let seed = self.seed.fork_at("wires", at);
         let tls_ports = self.server.tls_ports.clone();
-        let wires = self.wires.fork(seed).secured(tls_ports, config.limits.connections);
+        let transports = self.transports.fork(seed).with_tls(tls_ports, config.limits.connections);
         let Server { proxy_protocol, fixed_ports, .. } = &self.server;
         let fixed =
             fixed_ports.iter().map(|port| (port.endpoint.clone(), port.proxy_protocol)).collect();
         let passthrough = Arc::clone(&self.passthrough);
-        let wires = prefaces::install(wires, config, *proxy_protocol, fixed, passthrough);
+        let transports = prefaces::install(transports, config, *proxy_protocol, fixed, passthrough);
         let log_sink = Arc::clone(&self.log_sink);
-        Ok(Wiring { ports, wires, notes: log_sink, ..Wiring::plain(self.clock, post, me) })
+        Ok(Wiring {
+            ports,
+            wires: transports,
+            notes: log_sink,
+            ..Wiring::plain(self.clock, post, me)
+        })
     }
 }
 

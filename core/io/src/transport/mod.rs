@@ -2,6 +2,6 @@
 
 mod no_proxy;
 pub mod proxy;
+pub mod stream;
 pub mod system_proxy;
 pub mod tls;
-pub mod wire;

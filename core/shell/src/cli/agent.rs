@@ -9,7 +9,7 @@ use super::watch::Watch;
 use crate::inspector;
 use pico_core::agent::Settings;
 use pico_core::event::Event;
-use pico_core::host::Wire;
+use pico_core::host::Transport;
 use pico_core::log_event::LogEvent;
 use pico_io::config::{Agent, Refusal, Server, Warning};
 use pico_io::driver::{LogSink, process};
@@ -151,8 +151,10 @@ fn curl_target(agent: &Agent) -> Option<String> {
     }
     let authority = format_host_port(&server.host, defaults.proxy.port());
     Some(match (agent.settings.wire, agent.root_cas()) {
-        (Wire::Plain | Wire::Cluster, _) => format!("http://{authority}/"),
-        (Wire::Profile(_), None) => format!("https://{authority}/"),
-        (Wire::Profile(_), Some(file)) => format!("--cacert {} https://{authority}/", quoted(file)),
+        (Transport::Plain | Transport::Cluster, _) => format!("http://{authority}/"),
+        (Transport::Profile(_), None) => format!("https://{authority}/"),
+        (Transport::Profile(_), Some(file)) => {
+            format!("--cacert {} https://{authority}/", quoted(file))
+        }
     })
 }

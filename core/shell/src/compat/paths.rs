@@ -36,9 +36,10 @@ pub mod tls {
 
 /// The transport layer between a state machine and its socket: plain TCP, Noise or TLS.
 pub mod wire {
-    pub use pico_io::transport::wire::{
+    pub use pico_io::transport::stream::{
         Channel, Connect, ConnectRequest, DialProfile, Event, Event as Heard, Noise, Origin,
-        PendingHandshakes, Session, Socket, Stop, Tls, Wire, Wires,
+        PendingHandshakes, Session, Socket, Stop, Tls, Transport, Transport as Wire,
+        TransportFactory, TransportFactory as Wires,
     };
 
     /// The former name of [`PendingHandshakes`].

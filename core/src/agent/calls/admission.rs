@@ -23,7 +23,7 @@ use crate::protocols::head::{RequestHead, text};
 use crate::protocols::http1::{framing, rules};
 use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tcp;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use crate::proxy::answer::Reply;
 use crate::proxy::call::{self, Record, Response};
 use http::Method;
@@ -52,7 +52,7 @@ impl Callers<'_> {
         let peer = backend.in_process.map(|_| client_address(&head));
         let is_tcp = listener.tcp.is_some();
         let is_withdrawn = is_tcp && listener.withdrawn;
-        let is_match = Transport::of(&head) == listener.tcp.map(TcpOptions::transport)
+        let is_match = TransportProtocol::of(&head) == listener.tcp.map(TcpOptions::transport)
             && (!is_tcp || upgrade == Some(0));
         let resumes = is_tcp && crate::protocols::resume::is_attempt(&head);
         let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
@@ -183,7 +183,7 @@ impl Callers<'_> {
         record.path = if self.calls.log_queries { text(head.target()) } else { call::path(head) };
         if tcp::call::is_request(head) {
             record.path = tcp::call::addresses(head).source.to_string();
-            record.is_udp = Transport::of(head) == Some(Transport::Udp);
+            record.is_udp = TransportProtocol::of(head) == Some(TransportProtocol::Udp);
         }
         record
     }

@@ -9,7 +9,7 @@ use crate::agent::options::ForwardedHost;
 use crate::basics::fault::{Fault, TlsError};
 use crate::basics::prelude::*;
 use crate::interface::event::{Event, Mismatch, ServiceRole};
-use crate::interface::host::Wire;
+use crate::interface::host::Transport;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::{Cause, Defect};
 use memchr::memmem;
@@ -159,7 +159,7 @@ impl Search {
 /// Emits an event, unless the backend already has the setting that would correct the mismatch, or
 /// an event for the same setting has been emitted.
 fn report(io: &mut Io, backend: &mut Backend, mismatch: Mismatch) {
-    let is_plain = backend.wire == Wire::Plain;
+    let is_plain = backend.transport == Transport::Plain;
     let applies = match mismatch {
         Mismatch::Host => backend.host.as_ref() != Some(&backend.authority),
         Mismatch::Origin => backend.forwarded_host == ForwardedHost::Public,

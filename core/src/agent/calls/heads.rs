@@ -4,7 +4,7 @@ use super::host_rewrite::HostRewrite;
 use crate::agent::backends::Backend;
 use crate::agent::options::ForwardedHost;
 use crate::basics::prelude::*;
-use crate::interface::host::Wire;
+use crate::interface::host::Transport;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::http1::rules;
 
@@ -18,7 +18,7 @@ pub(super) fn prepare(
 ) -> Option<Box<HostRewrite>> {
     strip(&mut head.fields, upgrade);
     if let Some(host) = &backend.host {
-        let tls = backend.wire != Wire::Plain;
+        let tls = backend.transport != Transport::Plain;
         let rewrite = HostRewrite::request(head, host, &backend.authority, tls);
         if backend.forwarded_host == ForwardedHost::Local {
             forward_as_local(&mut head.fields, host, tls);

@@ -8,7 +8,7 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::race::{ATTEMPT_DELAY, Race};
-use crate::interface::host::{Action, Event, Fault, Wire};
+use crate::interface::host::{Action, Event, Fault, Transport};
 use crate::protocols::resume::handshake::Ticket;
 
 /// Races the server's addresses. Each opening handshake has an effect at the agent, so another one
@@ -97,7 +97,7 @@ impl Dialer {
     /// Handles the end of a TCP handshake.
     pub(super) fn connected(&mut self, io: &mut Io, conn: ConnId) {
         let Stage::Connecting { next_attempt } = &mut self.stage else { return };
-        if io.wire() == Wire::Plain {
+        if io.transport() == Transport::Plain {
             self.established(io, conn);
         } else if io.options.proxy.is_some() {
             // Repeating wrong credentials at another address could lock the account.
@@ -125,7 +125,7 @@ impl Dialer {
         self.due = match self.ticket {
             Some(_) => io.now() + RESUME_PATIENCE + self.slack,
             // The kernel of a frozen node accepts connections, but completes no TLS handshake.
-            None if io.wire() == Wire::Plain => io.now() + PLAIN_PATIENCE,
+            None if io.transport() == Transport::Plain => io.now() + PLAIN_PATIENCE,
             None => handshake.due,
         };
         self.handshakes.push(handshake);

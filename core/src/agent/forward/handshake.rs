@@ -50,7 +50,7 @@ impl Handshake {
     ) -> Self {
         io.handshakes += 1;
         let (options, now, number) = (&io.options, io.now(), io.handshakes);
-        let host = authority(&options.server.host, options.server.port, options.wire);
+        let host = authority(&options.server.host, options.server.port, options.transport);
         let suffix = ticket.map_or("", |_| PATH_SUFFIX);
         let target = format!("{}{}{}{suffix}", options.server.prefix, tcp::PATH, options.endpoint);
         let mut fields = Fields::new();

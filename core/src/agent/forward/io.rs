@@ -71,7 +71,7 @@ impl Io {
     pub(super) fn dial(&mut self, session: SessionId, to: SocketAddr) -> ConnId {
         let conn = self.ids.issue();
         self.sockets.insert(conn, Socket { session, dialed: true, interest: Interest::default() });
-        self.actions.push_back(Action::Dial { conn, to, wire: self.wire() });
+        self.actions.push_back(Action::Dial { conn, to, wire: self.transport() });
         conn
     }
 
@@ -116,7 +116,7 @@ impl Io {
     }
 
     /// Returns the transport of dialed sockets.
-    pub(super) fn wire(&self) -> host::Wire {
-        self.options.proxy.as_ref().map_or(self.options.wire, |proxy| proxy.wire)
+    pub(super) fn transport(&self) -> host::Transport {
+        self.options.proxy.as_ref().map_or(self.options.transport, |proxy| proxy.wire)
     }
 }

@@ -14,7 +14,7 @@ use crate::agent::message::Token;
 use crate::agent::{Proxy, Server};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::interface::host::{Fault, Wire};
+use crate::interface::host::{Fault, Transport};
 use crate::protocols::resume::{Budget, REFUSALS};
 use crate::protocols::tunnel::Refusal;
 use crate::routing::EndpointId;
@@ -27,7 +27,7 @@ pub struct Options {
     /// The proxy port of a node or load balancer.
     pub server: Server,
     /// The transport to the server.
-    pub wire: Wire,
+    pub transport: Transport,
     /// The HTTP proxy to dial instead of the server.
     pub proxy: Option<Proxy>,
     /// The token to present.

@@ -25,7 +25,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::interface::event::{Event, HealthFailure};
-use crate::interface::host::{Action, Fault, Wire};
+use crate::interface::host::{Action, Fault, Transport};
 use crate::protocols::head::{Fields, RequestHead};
 use greeting::Greeting;
 use http::Method;
@@ -285,15 +285,15 @@ impl Health {
             cx.io.names.invalidate(listener.backend.service);
             return self.finish(cx, key, Err(HealthFailure::Connection(fault)));
         };
-        let wire = match check.options.probe {
+        let transport = match check.options.probe {
             // The kernel accepts connections for a frozen service, but cannot complete TLS.
-            HealthProbe::Tcp if check.temporary => listener.backend.wire,
-            HealthProbe::Tcp => Wire::Plain,
-            HealthProbe::Http(_) => http2_wire(listener).unwrap_or(listener.backend.wire),
+            HealthProbe::Tcp if check.temporary => listener.backend.transport,
+            HealthProbe::Tcp => Transport::Plain,
+            HealthProbe::Http(_) => http2_transport(listener).unwrap_or(listener.backend.transport),
         };
         let conn = cx.io.issue();
         check.phase = Phase::Probing { conn, tried };
-        cx.io.dial_service(conn, listener.backend.service, to, wire);
+        cx.io.dial_service(conn, listener.backend.service, to, transport);
         let half_open = check.is_half_open(listener);
         self.probes.insert(conn, Probe::new(key, half_open));
     }
@@ -318,7 +318,7 @@ impl Health {
         probe.send(
             cx.io.now(),
             head,
-            http2_wire(listener).map(|_| scheme),
+            http2_transport(listener).map(|_| scheme),
             Arc::clone(&self.limits),
         );
         cx.io.mark(conn);
@@ -453,7 +453,7 @@ fn schedule(io: &mut Io, key: ListenerKey, delay: Duration) {
 }
 
 /// Returns the transport if the service receives ordinary requests over HTTP/2.
-fn http2_wire(listener: &Listener) -> Option<Wire> {
+fn http2_transport(listener: &Listener) -> Option<Transport> {
     listener.backend.http2(&Fields::new(), false)
 }
 

@@ -168,7 +168,7 @@ impl Http1 {
                 // the new one.
                 self.pools.entry(route.service).or_default().backlog.dialled(cx.io.now(), conn);
                 self.evict_idle(cx.io, route.service);
-                let due = cx.io.dial_service(conn, route.service, to, route.wire);
+                let due = cx.io.dial_service(conn, route.service, to, route.transport);
                 self.conns.insert(conn, Box::new(Conn::new(route, id, due)));
             }
         }

@@ -253,7 +253,7 @@ impl Http2 {
         match next {
             Next::Wait => {}
             Next::Dial(conn, to) => {
-                let due = Some(cx.io.dial_service(conn, route.service, to, route.wire));
+                let due = Some(cx.io.dial_service(conn, route.service, to, route.transport));
                 let peer = route.is_in_process().then_some(to);
                 let shared =
                     Conn { backend, peer, http: None, calls: SortedMap::new(), used: false, due };

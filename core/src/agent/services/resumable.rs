@@ -69,7 +69,7 @@ impl Session {
         call.is_resumable = true;
         self.machine.credit(call.request.credit());
         call.request.accept_upgrade(|event| self.on_call_event(cx.io.now(), event));
-        let mut head = tcp::call::response(tcp::call::Transport::Tcp);
+        let mut head = tcp::call::response(tcp::call::TransportProtocol::Tcp);
         self.grant.write(&mut head.fields);
         cx.response(id, head, false);
     }

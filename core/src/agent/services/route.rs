@@ -7,7 +7,7 @@ use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
 use crate::agent::names::{NameId, Resolved, Waiter};
 use crate::basics::id::ConnId;
-use crate::interface::host::{Fault, Wire};
+use crate::interface::host::{Fault, Transport};
 use crate::protocols::http2;
 use core::net::SocketAddr;
 
@@ -21,7 +21,7 @@ pub(crate) struct Route {
     /// Whether the call is a UDP flow, for which `tcp` is set too.
     pub(crate) udp: bool,
     pub(super) service: NameId,
-    pub(super) wire: Wire,
+    pub(super) transport: Transport,
     pub(super) path: Path,
 }
 
@@ -51,13 +51,13 @@ pub(super) enum Next {
 
 impl Route {
     /// Creates the route of a new call. `http2` is the transport if the call uses HTTP/2.
-    pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Wire>) -> Self {
-        let wire = backend.in_process.or(http2).unwrap_or(backend.wire);
+    pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Transport>) -> Self {
+        let transport = backend.in_process.or(http2).unwrap_or(backend.transport);
         let path = Path::Resolving { stale: None };
         let (http2, tcp) = (http2.is_some(), listener.tcp.is_some());
         let (Backend { key, service, .. }, udp) = (backend, listener.tcp.is_some_and(|it| it.udp));
         let (key, service) = (*key, *service);
-        Self { listener: key.listener, backend: key, http2, tcp, udp, service, wire, path }
+        Self { listener: key.listener, backend: key, http2, tcp, udp, service, transport, path }
     }
 
     /// Returns the call's connection, if it is open.
@@ -66,7 +66,7 @@ impl Route {
     }
 
     pub(super) fn is_in_process(&self) -> bool {
-        InProcess::index_of(self.wire).is_some()
+        InProcess::index_of(self.transport).is_some()
     }
 
     /// Records that the call needs a connection again.

@@ -18,7 +18,7 @@ use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
 use crate::protocols::resume::handshake::{Digest, Grant, Request, Ticket};
 use crate::protocols::resume::{Budget, ResumeReason};
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::tcp::{self, Stream};
 
 /// The connections to all TCP services.
@@ -44,7 +44,7 @@ struct Conn {
     due: Option<Instant>,
     /// The state of a resumable connection, which can outlive both the call and the socket.
     session: Option<Box<Session>>,
-    transport: Transport,
+    transport: TransportProtocol,
 }
 
 impl Tcp {
@@ -57,7 +57,7 @@ impl Tcp {
     }
 
     pub(super) fn is_udp(&self, conn: ConnId) -> bool {
-        self.conns.get(conn).is_some_and(|it| it.transport == Transport::Udp)
+        self.conns.get(conn).is_some_and(|it| it.transport == TransportProtocol::Udp)
     }
 
     pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
@@ -175,8 +175,9 @@ impl Tcp {
             Next::Wait => {}
             Next::Fail(fault) => cx.unreachable(id, fault),
             Next::Dial(conn, to) => {
-                let due = Some(cx.io.dial_service(conn, route.service, to, route.wire));
-                let transport = if route.udp { Transport::Udp } else { Transport::Tcp };
+                let due = Some(cx.io.dial_service(conn, route.service, to, route.transport));
+                let transport =
+                    if route.udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
                 let local = Conn { call: Some(id), stream: None, due, session: None, transport };
                 self.conns.insert(conn, Box::new(local));
             }
@@ -188,7 +189,7 @@ impl Tcp {
         match (change, &mut local.stream) {
             (Change::Connected, _) => {
                 // Suspended connections occupy no stream, so they need a limit of their own.
-                if local.transport == Transport::Tcp
+                if local.transport == TransportProtocol::Tcp
                     && !self.resume_timeout.is_zero()
                     && self.tickets.len() < cx.io.limits.connections
                 {

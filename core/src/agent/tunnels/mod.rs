@@ -27,7 +27,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
 use crate::cluster::history::Introduction;
 use crate::interface::event::Event;
-use crate::interface::host::Wire;
+use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
 use crate::protocols::protection::{LOGIN_UNSUPPORTED, REPORTS};
@@ -96,7 +96,7 @@ impl Tunnels {
                 Some(proxy) => io.names.add(&proxy.host, proxy.port),
                 None => io.names.add(&server.host, server.port),
             },
-            proxy: proxy.as_ref().map(|proxy| authority(&proxy.host, proxy.port, Wire::Plain)),
+            proxy: proxy.as_ref().map(|proxy| authority(&proxy.host, proxy.port, Transport::Plain)),
             per_listener: options.tunnels,
             instance: options.instance,
             fresh_tokens: options.fresh_tokens,

@@ -43,7 +43,7 @@
 //! # is_host(Server::default());
 //! ```
 
-use super::{Action, Event, Fault, Host, Input, Interest, Protocol, Wire, close};
+use super::{Action, Event, Fault, Host, Input, Interest, Protocol, Transport, close};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
@@ -235,7 +235,7 @@ impl<A: App> Io<A> {
     /// Opens a plain TCP connection to `to`.
     pub fn dial(&mut self, to: SocketAddr, machine: A::Machine, own: A::Own) -> ConnId {
         let conn = self.reserve(machine, own);
-        self.actions.push_back(Action::Dial { conn, to, wire: Wire::Plain });
+        self.actions.push_back(Action::Dial { conn, to, wire: Transport::Plain });
         conn
     }
 

@@ -18,7 +18,7 @@ pub use reason::ResumeReason;
 
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use core::time::Duration;
 use handshake::Request;
 
@@ -36,7 +36,7 @@ pub(crate) const REFUSALS: [Reason; 3] =
 
 /// Returns whether a request resumes a TCP connection.
 pub(crate) fn is_attempt(head: &RequestHead) -> bool {
-    Transport::of(head) == Some(Transport::Tcp)
+    TransportProtocol::of(head) == Some(TransportProtocol::Tcp)
         && Request::read(&head.fields).is_some_and(Request::resumes)
 }
 

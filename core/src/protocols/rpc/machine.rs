@@ -18,7 +18,7 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::varint;
 use crate::protocols::head::RequestHead;
 use crate::protocols::protection::AccessReport;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::udp;
 
 /// The RPC state machine for one side of a tunnel.
@@ -250,7 +250,7 @@ impl<T: Copy> Machine<T> {
         }
         self.local.open += 1;
         let outbound = if end { Stage::Ended } else { Stage::Body };
-        self.insert(id, Some(tag), Stage::Head, outbound, Transport::of(head));
+        self.insert(id, Some(tag), Stage::Head, outbound, TransportProtocol::of(head));
         if end {
             self.grant_ahead(id);
         }
@@ -263,7 +263,7 @@ impl<T: Copy> Machine<T> {
         tag: Option<T>,
         inbound: Stage,
         outbound: Stage,
-        transport: Option<Transport>,
+        transport: Option<TransportProtocol>,
     ) {
         let mut stream = Box::new(Stream {
             tag,
@@ -513,7 +513,7 @@ fn credit_action<T: Copy>(
     if stream.outbound == Stage::Ended || stream.pending_reset.is_some() {
         return None;
     }
-    let is_udp = stream.transport == Some(Transport::Udp);
+    let is_udp = stream.transport == Some(TransportProtocol::Udp);
     let most = if is_udp { udp::BACKLOG_BYTES } else { limits.window_bytes_max.max(RELEASED_MIN) };
     let credit = stream.release_credit(most)?;
     Some(Action::Said { stream: id, tag: stream.tag, word: StreamEvent::Credit(credit) })

@@ -9,7 +9,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint;
 use crate::protocols::head::ResponseHead;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 
 impl<T: Copy> Machine<T> {
     pub(super) fn send_event(&mut self, id: StreamId, event: StreamEvent) {
@@ -90,7 +90,7 @@ impl<T: Copy> Machine<T> {
         let Some(stream) = self.streams.get_mut(id).filter(|stream| !stream.is_detached()) else {
             return;
         };
-        let waits = stream.transport == Some(Transport::Tcp)
+        let waits = stream.transport == Some(TransportProtocol::Tcp)
             || reset == STOP_SENDING && stream.outbound == Stage::Ended;
         if waits && stream.has_queued_data() {
             stream.pending_reset = Some(reset);

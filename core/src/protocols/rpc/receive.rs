@@ -13,7 +13,7 @@ use crate::basics::varint::{self, Cursor};
 use crate::protocols::bearer::Token;
 use crate::protocols::head::valid_target;
 use crate::protocols::protection::AccessReport;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use bytes::{Buf as _, BytesMut};
 
 impl<T: Copy> Machine<T> {
@@ -153,7 +153,7 @@ impl<T: Copy> Machine<T> {
             self.end_abandoned(oldest);
         }
         self.remote.open += 1;
-        let transport = Transport::of(&head);
+        let transport = TransportProtocol::of(&head);
         self.actions.push_back(Action::Opened { stream: id, head, end });
         self.insert(id, None, if end { Stage::Ended } else { Stage::Body }, Stage::Head, transport);
         Ok(())

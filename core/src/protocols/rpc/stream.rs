@@ -8,7 +8,7 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::varint;
 use crate::protocols::head::Fields;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 
 /// The stage of one direction of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,7 +63,7 @@ pub(super) struct Stream<T> {
     /// The reset to send after the queued data. The local side wants no more events.
     pub(super) pending_reset: Option<Reset>,
     /// What the call carries, unless it is HTTP. The reset of TCP must not overtake its data.
-    pub(super) transport: Option<Transport>,
+    pub(super) transport: Option<TransportProtocol>,
     /// Whether the peer sent its whole request and then declined the response. The peer's reset is
     /// held back until the request body has been consumed.
     pub(super) abandoned: bool,
@@ -93,8 +93,10 @@ impl<T> Stream<T> {
         let stages = [self.inbound, self.outbound];
         match self.transport {
             None => stages.contains(&Stage::Raw),
-            Some(Transport::Tcp) => stages.contains(&Stage::Raw) || !stages.contains(&Stage::Head),
-            Some(Transport::Udp) => false,
+            Some(TransportProtocol::Tcp) => {
+                stages.contains(&Stage::Raw) || !stages.contains(&Stage::Head)
+            }
+            Some(TransportProtocol::Udp) => false,
         }
     }
 

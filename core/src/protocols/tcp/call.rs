@@ -20,12 +20,12 @@ pub(crate) struct Origin {
 
 /// What a call carries instead of HTTP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Transport {
+pub(crate) enum TransportProtocol {
     Tcp,
     Udp,
 }
 
-impl Transport {
+impl TransportProtocol {
     /// Returns the transport of a request on a tunnel or link, or `None` for HTTP.
     pub(crate) fn of(head: &RequestHead) -> Option<Self> {
         let is_udp = || head.fields.get("upgrade") == Some(Self::Udp.upgrade());
@@ -42,7 +42,7 @@ impl Transport {
 
 /// Builds the request that asks an agent to connect to its service.
 pub(crate) fn request(
-    transport: Transport,
+    transport: TransportProtocol,
     endpoint: &str,
     origin: Origin,
     request_id: &str,
@@ -78,7 +78,7 @@ pub(crate) fn addresses(head: &RequestHead) -> Addresses {
 }
 
 /// Builds the response with which an agent reports that it has connected to its service.
-pub(crate) fn response(transport: Transport) -> ResponseHead {
+pub(crate) fn response(transport: TransportProtocol) -> ResponseHead {
     let mut fields = Fields::with_capacity(1, 16);
     fields.push(b"upgrade", transport.upgrade());
     ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"", fields)
@@ -95,7 +95,7 @@ pub(crate) fn is_private_refusal(head: &ResponseHead) -> bool {
 }
 
 /// Returns whether `head` is a valid [`response`].
-pub(crate) fn is_response(transport: Transport, head: &ResponseHead) -> bool {
+pub(crate) fn is_response(transport: TransportProtocol, head: &ResponseHead) -> bool {
     head.status == StatusCode::SWITCHING_PROTOCOLS
         && head.fields.get("upgrade") == Some(transport.upgrade())
 }

@@ -7,7 +7,7 @@ use crate::protocols::head::{Fields, RequestHead, ResponseHead, elements};
 use crate::protocols::http1::framing;
 use crate::protocols::http1::server::Request;
 use crate::protocols::resume::handshake::{self, PATH_SUFFIX};
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::{tcp, ws};
 use crate::routing::{EndpointId, Protocol, RouteKey, endpoint_by_authority};
 use http::Method;
@@ -16,7 +16,7 @@ use http::Method;
 #[derive(Debug)]
 pub(in crate::server) struct TcpRequest {
     pub(in crate::server) way: Way,
-    pub(in crate::server) transport: Transport,
+    pub(in crate::server) transport: TransportProtocol,
     /// The endpoint, or the reason why the request is invalid.
     pub(in crate::server) endpoint: Result<EndpointId, Reason>,
     /// The head that carries the client's credentials. A direct connection has no headers.
@@ -38,7 +38,7 @@ pub(in crate::server) enum Way {
 
 impl TcpRequest {
     /// Creates the request of a connection whose endpoint the driver has determined.
-    pub(in crate::server) fn direct(transport: Transport, endpoint: EndpointId) -> Self {
+    pub(in crate::server) fn direct(transport: TransportProtocol, endpoint: EndpointId) -> Self {
         let head = RequestHead::new(Method::CONNECT, endpoint.as_str().as_bytes(), Fields::new());
         Self {
             way: Way::Direct,
@@ -83,7 +83,7 @@ impl Admission {
             let (way, endpoint) = (Way::Connect, endpoint.and_then(valid));
             return TcpRequest {
                 way,
-                transport: Transport::Tcp,
+                transport: TransportProtocol::Tcp,
                 endpoint,
                 head: request.head,
                 accept: None,
@@ -102,7 +102,7 @@ impl Admission {
         };
         TcpRequest {
             way: Way::WebSocket,
-            transport: Transport::Tcp,
+            transport: TransportProtocol::Tcp,
             endpoint,
             head: request.head,
             accept,

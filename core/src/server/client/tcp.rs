@@ -22,7 +22,7 @@ use crate::protocols::http1::server::{self as http1, Request};
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::Grant;
 use crate::protocols::rpc::StreamEvent;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::tcp::postgres::{self, Negotiation};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::{resume, ws};
@@ -42,7 +42,7 @@ pub(in crate::server) struct TcpConnection {
     exchange: Exchange,
     client: Client,
     way: Way,
-    transport: Transport,
+    transport: TransportProtocol,
     stage: Stage,
     /// The TLS negotiation with a PostgreSQL service, until the service has answered.
     postgres: Option<Negotiation>,
@@ -64,7 +64,7 @@ impl TcpConnection {
         let stream = Stream::new(input, Outbox::new(), limits);
         let stage = Stage::direct(&client, endpoint, info);
         let postgres = info.is_postgres.then(Negotiation::default);
-        let transport = if info.is_udp { Transport::Udp } else { Transport::Tcp };
+        let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
         let this = Self::new(client, Exchange::default(), stream, Way::Direct, stage);
         Self { transport, postgres, ..this }
     }
@@ -101,7 +101,7 @@ impl TcpConnection {
             exchange,
             client,
             way,
-            transport: Transport::Tcp,
+            transport: TransportProtocol::Tcp,
             stage,
             postgres: None,
             resumption,
@@ -123,7 +123,7 @@ impl TcpConnection {
             return debug_assert!(false, "a connection has one call");
         };
         self.stage = Stage::Connecting(request.accept.take());
-        if self.transport == Transport::Udp {
+        if self.transport == TransportProtocol::Udp {
             // The first datagrams follow the request at once, which saves a round trip.
             self.stream.open(now);
         }
@@ -202,7 +202,7 @@ impl TcpConnection {
     fn move_if_draining(&mut self) {
         let can_move = self.must_move && !self.resumption.is_pinned();
         if can_move
-            && (self.transport == Transport::Udp
+            && (self.transport == TransportProtocol::Udp
                 || self.reset_resumable(ResumeReason::Moved.to_wire()))
         {
             self.abort(ResumeReason::Moved.to_wire());
@@ -342,8 +342,8 @@ impl TcpConnection {
     fn idle_deadline(&self) -> Option<Instant> {
         let config = &self.client.admission.config;
         let timeout = match self.transport {
-            Transport::Tcp => config.tcp_idle_timeout?,
-            Transport::Udp => config.udp_idle_timeout,
+            TransportProtocol::Tcp => config.tcp_idle_timeout?,
+            TransportProtocol::Udp => config.udp_idle_timeout,
         };
         let is_open = matches!(self.stage, Stage::Established) && self.stream.is_active();
         is_open.then(|| self.client.active + timeout)

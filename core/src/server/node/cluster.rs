@@ -14,7 +14,7 @@ use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::{self, Machine as Gossip, State};
 use crate::cluster::records;
-use crate::interface::host::{Action, Fault, Input, Wire};
+use crate::interface::host::{Action, Fault, Input, Transport};
 use crate::interface::log_event::{Departure, HandshakeError, JoinError, LogEvent};
 use crate::protocols::http1::client;
 use crate::routing::{Peer, PeerHealth, Peers};
@@ -176,7 +176,7 @@ impl Cluster {
     pub(super) fn dial(&mut self, purpose: Purpose, to: SocketAddr, due: Instant) {
         let conn = self.ids.issue();
         self.requests.insert(conn, PeerRequest::new(purpose, to, due));
-        self.actions.push_back(Action::Dial { conn, to, wire: Wire::Cluster });
+        self.actions.push_back(Action::Dial { conn, to, wire: Transport::Cluster });
     }
 
     fn log(&mut self, event: LogEvent) {

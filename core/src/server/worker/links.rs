@@ -11,7 +11,7 @@ use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::interface::host::{Action, Wire};
+use crate::interface::host::{Action, Transport};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::routing::{Loads, Peer, PeerHealth, Peers, Target};
@@ -233,7 +233,7 @@ impl Worker {
         let conn = self.dialed.issue();
         self.tally.ports.link.accepted += 1;
         self.tally.ports.link.open += 1;
-        self.actions.push_back(Action::Dial { conn, to, wire: Wire::Cluster });
+        self.actions.push_back(Action::Dial { conn, to, wire: Transport::Cluster });
         Some((conn, to, self.seed.fork_at("link", conn.number())))
     }
 

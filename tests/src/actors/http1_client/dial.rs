@@ -50,7 +50,7 @@ impl Http1Client {
         let now = self.io.clock.now();
         let timeout = self.addresses.dial(now, to);
         self.io.timers.set(Key::Connect(conn), now + timeout);
-        self.io.actions.push_back(Action::Dial { conn, to, wire: self.config.wire });
+        self.io.actions.push_back(Action::Dial { conn, to, wire: self.config.transport });
     }
 
     /// Records that the address of this connection attempt timed out.

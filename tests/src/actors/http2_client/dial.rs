@@ -57,7 +57,7 @@ impl Http2Client {
         connection.to = Some(to);
         let timeout = self.addresses.dial(now, to);
         self.io.timers.set(Key::Connect(conn), now + timeout);
-        self.io.actions.push_back(Action::Dial { conn, to, wire: self.config.wire });
+        self.io.actions.push_back(Action::Dial { conn, to, wire: self.config.transport });
     }
 
     /// Handles a failed connection attempt by trying the next address under a new connection ID.

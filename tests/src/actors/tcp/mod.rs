@@ -17,7 +17,7 @@ use core::net::{IpAddr, SocketAddr};
 use core::ops::Range;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::host::{Action, App, Event, Input, Io, Raw, Wire};
+use pico_core::host::{Action, App, Event, Input, Io, Raw, Transport};
 use pico_core::id::ConnId;
 use pico_core::internal::postgres::{ACCEPT, SSL_REQUEST};
 use std::collections::BTreeMap;
@@ -46,7 +46,7 @@ pub struct Opening {
     /// The address to connect to.
     pub to: SocketAddr,
     /// The transport.
-    pub wire: Wire,
+    pub transport: Transport,
     /// The first bytes to send.
     pub bytes: Vec<u8>,
     /// The endpoint's host name.
@@ -157,7 +157,7 @@ impl TcpPeer {
     }
 
     fn open(&mut self, id: u64) {
-        let Opening { way, to, wire, ref bytes, .. } = self.openings[&id];
+        let Opening { way, to, transport, ref bytes, .. } = self.openings[&id];
         let mut socket = Raw::default();
         socket.outbox.put(bytes);
         if self.is_eager(id) {
@@ -166,7 +166,7 @@ impl TcpPeer {
         let (opening, framing, began) = (Some(Vec::new()), Framing::new(way), self.io.clock.now());
         let progress = Progress { id: Some(id), opening, framing, began, ..Progress::default() };
         let conn = self.io.reserve(socket, progress);
-        self.io.actions.push_back(Action::Dial { conn, to, wire });
+        self.io.actions.push_back(Action::Dial { conn, to, wire: transport });
         self.io.timers.set(Timer::Expire(conn), began + LIFETIME_MAX);
     }
 

@@ -6,11 +6,11 @@ pub mod alarms;
 pub mod script;
 
 use bytes::BytesMut;
-use pico_core::host::{Action, Address, Fault, Host, Input, Port, Wire};
+use pico_core::host::{Action, Address, Fault, Host, Input, Port, Transport};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side, WorkerId};
 use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Machine, Outbox};
-use pico_shell::wire::Wires;
+use pico_io::transport::stream::TransportFactory;
 use pico_shell::{Clock, Driver, Platform, Post, Wiring, listen};
 use script::{End, Order, Saw, Script};
 use std::collections::VecDeque;
@@ -80,7 +80,7 @@ impl Mover {
         let mut new = Conn::default();
         let mut pair = |actions: &mut VecDeque<_>, to| {
             let other = self.ids.issue();
-            actions.push_back(Action::Dial { conn: other, to, wire: Wire::Plain });
+            actions.push_back(Action::Dial { conn: other, to, wire: Transport::Plain });
             other
         };
         match self.way {
@@ -187,7 +187,7 @@ impl Machine for Mover {
                     self.actions.push_back(Action::Dial {
                         conn: other,
                         to: *to,
-                        wire: Wire::Plain,
+                        wire: Transport::Plain,
                     });
                     self.conns.insert(other, Conn { peer: Some(conn), ..Conn::default() });
                     self.conns.get_mut(conn).unwrap().peer = Some(other);
@@ -272,7 +272,7 @@ where
             me: Address::Worker(WorkerId(worker)),
             ports: ports.iter().map(copy).collect(),
             datagrams: None,
-            wires: Wires::plain(),
+            wires: TransportFactory::plain(),
             notes: Arc::new(|_: LogEvent| {}),
         };
         threads.push(std::thread::spawn(move || {

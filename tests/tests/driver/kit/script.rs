@@ -1,7 +1,7 @@
 //! A host that executes commands from the test, and can block in the middle of an event loop turn.
 
 use bytes::{Buf as _, BytesMut};
-use pico_core::host::{Action, Fault, Host, Input, Port, Wire};
+use pico_core::host::{Action, Fault, Host, Input, Port, Transport};
 use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::{Instant, Machine, Outbox};
 use std::collections::VecDeque;
@@ -97,7 +97,7 @@ impl Script {
                 if let Some(to) = dial {
                     let conn = self.ids.issue();
                     self.conns.insert(conn, Outbox::default());
-                    self.actions.push_back(Action::Dial { conn, to, wire: Wire::Plain });
+                    self.actions.push_back(Action::Dial { conn, to, wire: Transport::Plain });
                 }
                 for conn in self.conns.ids().collect::<Vec<_>>() {
                     self.write(conn, &vec![b'x'; write]);

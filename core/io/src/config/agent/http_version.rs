@@ -1,7 +1,7 @@
 //! Selection of the HTTP version that the agent uses with a service.
 
 use pico_core::agent::Protocol;
-use pico_core::host::Wire;
+use pico_core::host::Transport;
 
 /// The configured HTTP version of a service (`service.protocol`).
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -40,13 +40,13 @@ impl HttpVersion {
         }
     }
 
-    /// Converts the setting to a [`Protocol`], using `wire` as the transport for HTTP/2
+    /// Converts the setting to a [`Protocol`], using `transport` as the transport for HTTP/2
     /// connections.
-    pub(super) const fn to_protocol(self, wire: Wire) -> Protocol {
+    pub(super) const fn to_protocol(self, transport: Transport) -> Protocol {
         match self {
-            Self::Auto => Protocol::Auto(wire),
+            Self::Auto => Protocol::Auto(transport),
             Self::Http1 | Self::Tcp | Self::Udp => Protocol::Http1,
-            Self::Http2 => Protocol::Http2(wire),
+            Self::Http2 => Protocol::Http2(transport),
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::parse::yaml::Entry;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, Listener, Service};
 use pico_core::head::valid_value;
-use pico_core::host::Wire;
+use pico_core::host::Transport;
 use std::collections::BTreeMap;
 
 impl Agent {
@@ -70,7 +70,7 @@ impl Agent {
             }
         }
         self.add_route_items(&layers.listeners, errors);
-        by_tls |= self.routes.iter().any(|route| route.backend.wire != Wire::Plain);
+        by_tls |= self.routes.iter().any(|route| route.backend.transport != Transport::Plain);
         if runnable && !by_tls && self.service_tls != ClientTls::default() {
             errors.add(format!("service.tls: at least one listener's addr {NEEDS_HTTPS}"));
         }

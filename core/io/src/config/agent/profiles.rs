@@ -5,18 +5,18 @@ use super::host_header::virtual_host;
 use crate::config::{ConfigErrors, Setting};
 use crate::parse::address::format_host_port;
 use crate::transport::proxy::{self, ProxyChoice, ProxyUrl};
+use crate::transport::stream::{ConnectRequest, DialProfile};
 use crate::transport::tls::{ClientTls, Profile, ReloadedConfig};
-use crate::transport::wire::{ConnectRequest, DialProfile};
 use pico_core::agent::{HostHeader, Proxy, Server, Service};
-use pico_core::host::Wire;
+use pico_core::host::Transport;
 use rustls::pki_types::ServerName;
 use std::sync::Arc;
 
 impl Agent {
     /// Returns the TLS profile of a transport, or `None` if the transport is not a direct TLS
     /// connection.
-    pub(super) fn tls_of(&self, wire: Wire) -> Option<&Profile> {
-        let Wire::Profile(number) = wire else { return None };
+    pub(super) fn tls_of(&self, transport: Transport) -> Option<&Profile> {
+        let Transport::Profile(number) = transport else { return None };
         match self.profiles.get(usize::try_from(number).ok()?)? {
             DialProfile::Tls(profile) => Some(profile),
             DialProfile::Connect(_) => None,
@@ -24,13 +24,13 @@ impl Agent {
     }
 
     /// Returns the transports for HTTP/1 and HTTP/2 to a service, which uses TLS if `tls` is set.
-    pub(super) fn add_service_wires(
+    pub(super) fn add_service_transports(
         &mut self,
         tls: Option<ClientTls>,
         service: &Service,
         host_header: &HostHeader,
-    ) -> Result<(Wire, Wire), Vec<String>> {
-        let Some(tls) = tls else { return Ok((Wire::Plain, Wire::Plain)) };
+    ) -> Result<(Transport, Transport), Vec<String>> {
+        let Some(tls) = tls else { return Ok((Transport::Plain, Transport::Plain)) };
         // The HTTP version is negotiated with ALPN, so each version needs its own TLS profile.
         let http1 = self.add_tls_profile(&tls, service, host_header)?;
         Ok((http1, self.add_tls_profile(&ClientTls { http2: true, ..tls }, service, host_header)?))
@@ -42,7 +42,7 @@ impl Agent {
         tls: &ClientTls,
         service: &Service,
         host_header: &HostHeader,
-    ) -> Result<Wire, Vec<String>> {
+    ) -> Result<Transport, Vec<String>> {
         let dialed = tls.name(&service.host).map_err(|why| vec![why])?;
         let profile = match virtual_host(host_header) {
             Some(name) if tls.server_name.is_none() => {
@@ -76,9 +76,9 @@ impl Agent {
         config.map_or_else(|| ReloadedConfig::open_with_alias(tls, alias), Ok)
     }
 
-    fn add(&mut self, profile: DialProfile) -> Wire {
+    fn add(&mut self, profile: DialProfile) -> Transport {
         self.profiles.push(profile);
-        Wire::Profile(u32::try_from(self.profiles.len() - 1).unwrap_or(u32::MAX))
+        Transport::Profile(u32::try_from(self.profiles.len() - 1).unwrap_or(u32::MAX))
     }
 
     /// Selects the HTTP proxy and the TLS settings for the connection to the server.
@@ -109,8 +109,9 @@ impl Agent {
                     request = request.by_tls(profile);
                 }
             }
-            let wire = self.add(DialProfile::Connect(request));
-            self.settings.proxy = Some(Proxy { host: proxy.host, port: proxy.port, wire });
+            let transport = self.add(DialProfile::Connect(request));
+            self.settings.proxy =
+                Some(Proxy { host: proxy.host, port: proxy.port, wire: transport });
         }
         if !used && self.tls != ClientTls::default() {
             errors

@@ -189,12 +189,14 @@ impl Agent {
             return Err(format!("the address {NEEDS_HTTPS}"));
         }
         let tls = secure.then_some(draft.tls);
-        let wires = self.add_service_wires(tls, &service, &draft.host_header);
-        let (wire, http2) = wires.map_err(|wrong| format!("tls.{}", wrong.join("; tls.")))?;
+        let transports = self.add_service_transports(tls, &service, &draft.host_header);
+        let (transport, http2) =
+            transports.map_err(|wrong| format!("tls.{}", wrong.join("; tls.")))?;
         let mut options = RouteOptions::new(prefix.clone(), service);
         options.strip_prefix = draft.strip_prefix == Some(true);
         let backend = &mut options.backend;
-        (backend.wire, backend.protocol) = (wire, Some(draft.http_version.to_protocol(http2)));
+        (backend.transport, backend.protocol) =
+            (transport, Some(draft.http_version.to_protocol(http2)));
         (backend.host_header, backend.headers) = (draft.host_header, draft.headers);
         draft.forwarding.apply_to_backend(backend);
         backend.check(&self.settings.listeners[index].endpoint).map_err(|why| why.to_string())?;

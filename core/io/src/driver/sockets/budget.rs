@@ -1,7 +1,7 @@
 //! Caps the bytes that one socket transfers per event loop turn, so that it cannot starve the
 //! others.
 
-use crate::transport::wire::{Socket, Stop};
+use crate::transport::stream::{Socket, Stop};
 use bytes::BytesMut;
 use pico_core::Outbox;
 

@@ -8,7 +8,7 @@ use crate::driver::connection_balancer::BalancerHandle;
 use crate::driver::ready::Token;
 use crate::log;
 use crate::sys::platform::Platform;
-use crate::transport::wire::Stop;
+use crate::transport::stream::Stop;
 use pico_core::Instant;
 use pico_core::host::{Input, Port};
 use pico_core::throttle::Throttle;

@@ -11,8 +11,8 @@ use crate::driver::ready::{Ready, Token};
 use crate::log;
 use crate::sys::listen;
 use crate::sys::platform::Platform;
-use crate::transport::wire::preface::{FixedEndpoint, Preface};
-use crate::transport::wire::{Channel, Origin, Stop, Wire};
+use crate::transport::stream::preface::{FixedEndpoint, Preface};
+use crate::transport::stream::{Channel, Origin, Stop, Transport};
 use pico_core::Instant;
 use pico_core::host::Port;
 use pico_core::routing::EndpointId;
@@ -124,7 +124,7 @@ impl<P: Platform> Listener<P> {
         let Poll::Ready((stream, peer)) = self.acceptor.poll_accept()? else { return Ok(None) };
         let (origin, prefaces) =
             (Origin::Accepted(Port::Proxy, peer), [Arc::clone(&self.endpoint)]);
-        Ok(Some((stream, Channel::with_prefaces(origin, Wire::Plain, prefaces.into()))))
+        Ok(Some((stream, Channel::with_prefaces(origin, Transport::Plain, prefaces.into()))))
     }
 }
 

@@ -8,7 +8,7 @@
 
 use super::budget::Usage;
 use crate::driver::ready::Token;
-use crate::transport::wire::{Channel, Event, Origin, Stop};
+use crate::transport::stream::{Channel, Event, Origin, Stop};
 use pico_core::Outbox;
 use pico_core::host::{BATCH, Fault, Host, Input};
 use pico_core::id::ConnId;

@@ -5,11 +5,11 @@ mod mock_platform;
 
 use super::*;
 use crate::sys::listen;
+use crate::transport::stream::preface::{Facts, Preface, Verdict};
 use crate::transport::tls::TlsPort;
-use crate::transport::wire::preface::{Facts, Preface, Verdict};
 use bytes::Buf as _;
 use mock_platform::{ARRIVED, MockPlatform, READ};
-use pico_core::host::{Port, Wire};
+use pico_core::host::{Port, Transport};
 use pico_core::id::WorkerId;
 use pico_core::{Machine, settle};
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -23,7 +23,7 @@ use std::{fs, thread};
 
 #[test]
 fn one_worker_accepts_until_it_is_full() {
-    let mut node = Node::new(2, &Wires::plain());
+    let mut node = Node::new(2, &TransportFactory::plain());
     let _first = [PROXY, UPSTREAM, PROXY].map(|port| node.connect(port));
     assert_eq!(node.accepted(), [3, 0]);
     node.fill(0);
@@ -33,7 +33,7 @@ fn one_worker_accepts_until_it_is_full() {
 
 #[test]
 fn worker_that_starts_accepting_on_one_port_accepts_on_all_ports() {
-    let mut node = Node::new(2, &Wires::plain());
+    let mut node = Node::new(2, &TransportFactory::plain());
     node.fill(0);
     // Let worker 1 poll only the proxy port. The connection balancer then counts it as listening
     // and will not wake it again, so it must also start listening on the other ports.
@@ -45,7 +45,7 @@ fn worker_that_starts_accepting_on_one_port_accepts_on_all_ports() {
 
 #[test]
 fn idle_worker_keeps_its_listener_file_descriptor() {
-    let mut node = Node::new(2, &Wires::plain());
+    let mut node = Node::new(2, &TransportFactory::plain());
     let socket =
         fs::read_link(format!("/proc/self/fd/{}", node.ports[PROXY].1.as_raw_fd())).unwrap();
     let descriptors = || {
@@ -63,8 +63,9 @@ fn idle_worker_keeps_its_listener_file_descriptor() {
 #[test]
 fn port_is_reported_closed_after_its_last_handshake_completes() {
     let (server, client) = tls();
-    let wires = Wires::plain().secured(vec![TlsPort::ready(Port::Proxy, server)], LIMIT);
-    let mut node = Node::new(1, &wires);
+    let transports =
+        TransportFactory::plain().with_tls(vec![TlsPort::ready(Port::Proxy, server)], LIMIT);
+    let mut node = Node::new(1, &transports);
     let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
     node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
     let Worker { sockets, host } = &mut node.workers[0];
@@ -97,8 +98,10 @@ impl Preface for PortByte {
 
 #[test]
 fn preface_data_is_reported_before_the_connection_is_accepted() {
-    let mut node =
-        Node::new(1, &Wires::plain().with_preface(Port::Proxy, Arc::new(PortByte), LIMIT));
+    let mut node = Node::new(
+        1,
+        &TransportFactory::plain().with_preface(Port::Proxy, Arc::new(PortByte), LIMIT),
+    );
     let mut stream = TcpStream::connect(node.ports[PROXY].1.local_addr().unwrap()).unwrap();
     node.until(|node| node.workers[0].sockets.handshakes.count(Port::Proxy) == 1);
     assert_eq!(node.workers[0].host.port_events, []);
@@ -111,7 +114,7 @@ fn preface_data_is_reported_before_the_connection_is_accepted() {
 
 #[test]
 fn repeated_write_actions_send_the_outbox_once() {
-    let mut node = Node::new(1, &Wires::plain());
+    let mut node = Node::new(1, &TransportFactory::plain());
     let mut client = node.connect(PROXY);
     let Worker { sockets, host } = &mut node.workers[0];
     host.outbox.put(b"once");
@@ -127,7 +130,7 @@ fn repeated_write_actions_send_the_outbox_once() {
 
 #[test]
 fn large_body_is_forwarded_in_bursts_after_other_connections_are_read() {
-    let mut node = Node::new(1, &Wires::plain());
+    let mut node = Node::new(1, &TransportFactory::plain());
     let peers = [PROXY; 2].map(|port| node.connect(port));
     let [large, small] = peers.each_ref().map(|peer| peer.local_addr().unwrap());
     let burst = BURST / READ;
@@ -145,7 +148,7 @@ fn large_body_is_forwarded_in_bursts_after_other_connections_are_read() {
 
 #[test]
 fn pending_input_is_read_before_writing_to_the_same_peer() {
-    let mut node = Node::new(1, &Wires::plain());
+    let mut node = Node::new(1, &TransportFactory::plain());
     let peer = node.connect(PROXY);
     let reads = 3 * BURST / READ;
     ARRIVED.set([(peer.local_addr().unwrap(), reads)].into());
@@ -164,7 +167,7 @@ struct Node {
 }
 
 impl Node {
-    fn new(workers: u16, wires: &Wires) -> Self {
+    fn new(workers: u16, transports: &TransportFactory) -> Self {
         let bind = |port| (port, listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap());
         let ports = [Port::Proxy, Port::Upstream, Port::Admin].map(bind);
         let post = Post::new(workers).balanced(LIMIT);
@@ -177,8 +180,15 @@ impl Node {
                     .unwrap()
             });
             let (acceptors, log_sink) = (acceptors.collect(), Arc::new(drop));
-            let sockets =
-                Sockets::new(ready, post.clone(), me, acceptors, None, wires.clone(), log_sink);
+            let sockets = Sockets::new(
+                ready,
+                post.clone(),
+                me,
+                acceptors,
+                None,
+                transports.clone(),
+                log_sink,
+            );
             Worker { sockets, host: RecordingHost::default() }
         };
         let mut workers: Vec<_> = (0..workers).map(worker).collect();
@@ -206,7 +216,11 @@ impl Node {
         for _ in 0..LIMIT {
             let dial = Socket::Dialing(Box::pin(std::future::pending()));
             let to = self.ports[PROXY].1.local_addr().unwrap();
-            sockets.add_connection(ids.issue(), dial, Wires::plain().dial(to, Wire::Plain));
+            sockets.add_connection(
+                ids.issue(),
+                dial,
+                TransportFactory::plain().dial(to, Transport::Plain),
+            );
         }
         sockets.listeners.connection_closed(sockets.connections.len(), &mut sockets.scheduler);
     }

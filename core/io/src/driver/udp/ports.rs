@@ -4,7 +4,7 @@ use super::{DATAGRAM_BYTES, DATAGRAMS_PER_TURN, Udp, space, support};
 use crate::driver::ready::{Ready, Token};
 use crate::sys::platform::{Datagrams as _, Platform};
 use crate::sys::udp::PublicSocket;
-use crate::transport::wire::{self, Stop};
+use crate::transport::stream::{self, Stop};
 use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::ConnectionInfo;
@@ -131,7 +131,7 @@ impl<P: Platform> Udp<P> {
     }
 
     /// Returns the socket of a flow's connection.
-    pub(crate) fn flow(&mut self, conn: ConnId) -> impl wire::Socket {
+    pub(crate) fn flow(&mut self, conn: ConnId) -> impl stream::Socket {
         Flow { udp: self, conn }
     }
 
@@ -163,7 +163,7 @@ struct Flow<'a, P: Platform> {
     conn: ConnId,
 }
 
-impl<P: Platform> wire::Socket for Flow<'_, P> {
+impl<P: Platform> stream::Socket for Flow<'_, P> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         let flows = self.udp.ports.flows.as_mut();
         flows.and_then(|flows| flows.read(self.udp.now, self.conn)).ok_or(Stop::Pending)

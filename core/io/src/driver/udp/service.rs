@@ -4,7 +4,7 @@ use super::{DATAGRAMS_PER_TURN, Udp, space};
 use crate::driver::connection::fault;
 use crate::sys::platform::{Datagrams as _, Platform};
 use crate::sys::udp;
-use crate::transport::wire::{self, Stop};
+use crate::transport::stream::{self, Stop};
 use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::Fault;
@@ -53,7 +53,11 @@ impl<P: Platform> ServiceSocket<P> {
     }
 
     /// Returns the socket as a byte stream. `waker` is that of its reader.
-    pub(crate) fn io<'a>(&'a mut self, udp: &'a mut Udp<P>, waker: &'a Waker) -> impl wire::Socket {
+    pub(crate) fn io<'a>(
+        &'a mut self,
+        udp: &'a mut Udp<P>,
+        waker: &'a Waker,
+    ) -> impl stream::Socket {
         Io { service: self, udp, waker }
     }
 }
@@ -64,7 +68,7 @@ struct Io<'a, P: Platform> {
     waker: &'a Waker,
 }
 
-impl<P: Platform> wire::Socket for Io<'_, P> {
+impl<P: Platform> stream::Socket for Io<'_, P> {
     fn read(&mut self) -> Result<BytesMut, Stop> {
         let bytes = self.service.queue.pop(self.udp.now, &mut self.udp.losses);
         bytes.ok_or(self.service.failure.map_or(Stop::Pending, Stop::Broken))

@@ -3,7 +3,7 @@
 use super::{Backend, Balancer};
 use crate::driver::process::MachineThread;
 use crate::sys::platform::Platform;
-use crate::transport::wire::Wires;
+use crate::transport::stream::TransportFactory;
 use pico_core::host::Port;
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -29,7 +29,8 @@ impl BalancerThread {
         let ports = vec![(Port::Proxy, proxy), (Port::Upstream, upstream)];
         // No deregistration delay is needed: a node fails its readiness probe well before it exits.
         let make = |now| Balancer::new(now, backends, Duration::ZERO);
-        let balancer = MachineThread::start::<P, _>("pico-balancer", ports, Wires::plain(), make)?;
+        let balancer =
+            MachineThread::start::<P, _>("pico-balancer", ports, TransportFactory::plain(), make)?;
         Ok(Self { proxy: addresses.0, upstream: addresses.1, balancer })
     }
 

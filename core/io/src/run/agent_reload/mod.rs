@@ -12,7 +12,7 @@ use super::watch::Watcher;
 use crate::config::{AGENT_KEYS, Agent, Gates, Refusal, Setting, Warning};
 use crate::driver::mail::Post;
 use crate::log;
-use crate::transport::wire::Wires;
+use crate::transport::stream::TransportFactory;
 use file::WatchedFile;
 use pico_core::agent::{BearerToken, ListenerOptions, Message};
 use pico_core::endpoints::{Authentication, Users};
@@ -75,16 +75,16 @@ struct TokenSource {
 }
 
 /// Watches the configuration file, the token file and the users files of an agent whose `workers`
-/// workers use clones of `wires`.
+/// workers use clones of `transports`.
 pub(super) fn watch(
     reload: Reload,
     agent: &Agent,
     exposed: Arc<Exposed>,
     folders: Folders,
-    (post, wires, workers): (Post<Message>, Wires, u16),
+    (post, transports, workers): (Post<Message>, TransportFactory, u16),
 ) -> io::Result<Watcher> {
     let mut file = WatchedFile::new(reload.file.clone());
-    let mut profiles = Profiles::new(wires, &agent.profiles);
+    let mut profiles = Profiles::new(transports, &agent.profiles);
     let mut reloader = Reloader {
         table: Table::new(entries(agent, &mut profiles), workers),
         users: UsersFiles::new(&agent.users),

@@ -7,7 +7,7 @@ use super::{SuppliedTls, pair, provider};
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::reload::{POLL_INTERVAL, Reloaded, read};
-use crate::transport::wire::Tls;
+use crate::transport::stream::Tls;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::ServerName;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};

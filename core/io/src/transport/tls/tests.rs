@@ -5,7 +5,7 @@ use super::pair::{self, Pair};
 use super::verifier::Verifier;
 use super::x509::elements;
 use super::{choice::SniResolver, provider};
-use crate::transport::wire::{Session as _, Tls};
+use crate::transport::stream::{Session as _, Tls};
 use bytes::BytesMut;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose, IsCa,

@@ -8,7 +8,7 @@ use super::tally::Tally;
 use super::tls_errors;
 use bytes::BytesMut;
 use pico_core::head::ResponseHead;
-use pico_core::host::{Action, App, Fault, Input, Io, Wire};
+use pico_core::host::{Action, App, Fault, Input, Io, Transport};
 use pico_core::http1::client as http1;
 use pico_core::http2::StreamId;
 use pico_core::id::ConnId;
@@ -258,11 +258,11 @@ impl Load {
             let Some(to) = addresses.get(self.failures % addresses.len().max(1)).copied() else {
                 return;
             };
-            let wire = self.share.plan.wire();
-            let (http2, tls) = (self.share.plan.streams > 0, wire != Wire::Plain);
+            let transport = self.share.plan.transport();
+            let (http2, tls) = (self.share.plan.streams > 0, transport != Transport::Plain);
             let http = Client::new(now, Arc::clone(&self.limits), http2, tls);
             let conn = self.io.reserve(http, BTreeMap::new());
-            self.io.actions.push_back(Action::Dial { conn, to, wire });
+            self.io.actions.push_back(Action::Dial { conn, to, wire: transport });
             self.dialing += 1;
         }
     }
@@ -428,7 +428,7 @@ impl App for Load {
         } else if let Input::Letter(Control::Stop) = input {
             self.stop();
         } else if let Input::Connected { conn, .. } = input {
-            if self.share.plan.wire() == Wire::Plain {
+            if self.share.plan.transport() == Transport::Plain {
                 self.connected(conn);
             } else {
                 self.handshaking.insert(conn);

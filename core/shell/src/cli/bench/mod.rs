@@ -20,7 +20,7 @@ use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
 use pico_io::sys::platform::Platform;
 use pico_io::sys::thread::spawn;
-use pico_io::transport::wire::{DialProfile, Wires};
+use pico_io::transport::stream::{DialProfile, TransportFactory};
 pub use plan::Plan;
 use std::io;
 use std::sync::Arc;
@@ -65,9 +65,9 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let me = (u64::from(worker), u64::from(plan.workers));
         let share = Share { plan: Arc::clone(&plan), places: addresses.clone(), connections, me };
         let load = Load::new(share, sender.clone());
-        let wires = Wires::plain().dialling(Arc::clone(&profiles));
+        let transports = TransportFactory::plain().with_dial_profiles(Arc::clone(&profiles));
         let me = Address::Worker(WorkerId(worker));
-        let wiring = Wiring { wires, ..Wiring::plain(clock, &post, me) };
+        let wiring = Wiring { wires: transports, ..Wiring::plain(clock, &post, me) };
         threads.spawn::<P, _>(&format!("pico-bench-{worker}"), wiring, move || load, |_| ())?;
     }
     drop(sender);

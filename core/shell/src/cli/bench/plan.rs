@@ -4,7 +4,7 @@ use crate::cli::{flag, option, tls};
 use clap::{Arg, ArgAction, ArgMatches, Command, ValueHint};
 use http::Method;
 use pico_core::head::{Fields, RequestHead};
-use pico_core::host::Wire;
+use pico_core::host::Transport;
 use pico_io::config::{Refusal, count, positive, size};
 use pico_io::parse::address::{format_host_port, split_tls};
 use pico_io::transport::tls::Profile;
@@ -101,8 +101,8 @@ impl Plan {
     }
 
     /// Returns the transport for new connections: TLS or plain TCP.
-    pub(super) fn wire(&self) -> Wire {
-        if self.tls.is_some() { Wire::Profile(0) } else { Wire::Plain }
+    pub(super) fn transport(&self) -> Transport {
+        if self.tls.is_some() { Transport::Profile(0) } else { Transport::Plain }
     }
 
     /// Builds the request line and headers for an endpoint.

@@ -13,7 +13,7 @@ use pico_io::run::{Failure, agent};
 use pico_io::sys::listen;
 use pico_io::sys::platform::Platform;
 use pico_io::sys::thread::spawn;
-use pico_io::transport::wire::Wires;
+use pico_io::transport::stream::TransportFactory;
 use pico_io::{config, embed, log};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -245,7 +245,10 @@ pub(in crate::cli) fn serve<P: Platform, S: App<Letter = ()> + Default + 'static
     let socket = listen::bind(any())?;
     let at = socket.local_addr()?;
     let ports = vec![(Port::Proxy, socket)];
-    Ok((at, MachineThread::start::<P, _>(name, ports, Wires::plain(), |_| S::default())?))
+    Ok((
+        at,
+        MachineThread::start::<P, _>(name, ports, TransportFactory::plain(), |_| S::default())?,
+    ))
 }
 
 /// Returns a loopback address with port 0, so that the operating system picks a free port.

@@ -6,7 +6,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::resume::handshake::{Age, Request};
 use crate::protocols::rpc::StreamEvent;
-use crate::protocols::tcp::call::{self, Origin, Transport};
+use crate::protocols::tcp::call::{self, Origin, TransportProtocol};
 use crate::proxy::call::Record;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use crate::server::admit::TcpRequest;
@@ -32,7 +32,7 @@ impl Exchange {
         }
         record.client = origin.client.or(Some(peer.ip().to_canonical()));
         record.resumes = resumption.is_some_and(Request::resumes);
-        record.is_udp = transport == Transport::Udp;
+        record.is_udp = transport == TransportProtocol::Udp;
         self.open(client, false, true, record);
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
         let mut request = call::request(transport, name, origin, &id);
@@ -64,7 +64,8 @@ impl Exchange {
         let Some(open) = self.request.call.as_mut().filter(|_| serial == self.serial) else {
             return;
         };
-        let transport = if open.record.is_udp { Transport::Udp } else { Transport::Tcp };
+        let transport =
+            if open.record.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
         match &event {
             StreamEvent::Response { head, end: false } if call::is_response(transport, head) => {}
             StreamEvent::Response { head, .. } if call::is_private_refusal(head) => {

@@ -4,7 +4,7 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::ConnectionInfo;
 use crate::protocols::head::ResponseHead;
-use crate::protocols::tcp::call::Transport;
+use crate::protocols::tcp::call::TransportProtocol;
 use crate::routing::EndpointId;
 use crate::server::admit::TcpRequest;
 use crate::server::client::Client;
@@ -31,7 +31,7 @@ impl Stage {
             && !info.is_udp
             && info.proxy.is_none_or(|proxy| proxy.ip().to_canonical() == peer)
             && client.admission.config.is_layer4_proxy(peer);
-        let transport = if info.is_udp { Transport::Udp } else { Transport::Tcp };
+        let transport = if info.is_udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
         let request = Box::new(TcpRequest::direct(transport, endpoint));
         if may_be_check {
             Self::Screening(request, now + SCREENING_TIMEOUT)

@@ -13,7 +13,7 @@ use pico_core::id::WorkerId;
 use pico_core::rpc::Identity;
 use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Instant, Limits, Seed};
-use pico_shell::wire::Wires;
+use pico_io::transport::stream::TransportFactory;
 use pico_shell::{Clock, Driver, Platform, Post, Wiring, listen};
 use pico_sim::e2e::PATIENCE;
 use pico_sim::laws::Seen;
@@ -180,7 +180,15 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
     let post = Post::new(workers);
     let wiring = |me, ports| {
         let (post, log_sink) = (post.clone(), Arc::new(|_| {}));
-        Wiring { clock, post, me, ports, datagrams: None, wires: Wires::plain(), notes: log_sink }
+        Wiring {
+            clock,
+            post,
+            me,
+            ports,
+            datagrams: None,
+            wires: TransportFactory::plain(),
+            notes: log_sink,
+        }
     };
     let control = run::<S, _>(node(began, workers), wiring(Address::Node, Vec::new()));
     let workers = (0..workers).zip(ports).map(|(id, ports)| {
@@ -196,7 +204,7 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
         me,
         ports,
         datagrams: None,
-        wires: Wires::plain(),
+        wires: TransportFactory::plain(),
         notes: log_sink,
     };
     let tunnel = run::<A, _>(agent(began, &names, seed), wiring);

@@ -1,6 +1,6 @@
 //! The preface that selects TLS passthrough by server name (`spec/passthrough.md`).
 
-use super::{Facts, Preface, Rejection, Verdict, Wire};
+use super::{Facts, Preface, Rejection, Transport, Verdict};
 use pico_core::endpoints::Rules;
 use pico_core::internal::client_hello::{self, HELLO_MAX, Parsed};
 use pico_core::internal::postgres::{self, Opening};
@@ -68,7 +68,7 @@ impl Preface for Passthrough {
             return otherwise;
         };
         (facts.info.endpoint, facts.info.server_name) = (Some(endpoint), Some(name));
-        Verdict::Select(0, Wire::Plain)
+        Verdict::Select(0, Transport::Plain)
     }
 }
 

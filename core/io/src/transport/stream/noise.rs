@@ -28,12 +28,12 @@ enum Stage {
     /// The initiator is waiting for the handshake response.
     Initiating(Box<HandshakeState>),
     /// The handshake is complete, and both sides have the transport keys.
-    Established(Box<Transport>),
+    Established(Box<Established>),
     /// The session failed with this error.
     Failed(HandshakeError),
 }
 
-struct Transport {
+struct Established {
     keys: TransportState,
     /// The number of records encrypted since the last rekey.
     sealed: u64,
@@ -195,7 +195,7 @@ impl Noise {
                 let Some((transport, answer)) = respond(cluster, seed, body) else {
                     return self.fail(HandshakeError::Key);
                 };
-                self.stage = Stage::Established(Box::new(Transport::new(transport, false)));
+                self.stage = Stage::Established(Box::new(Established::new(transport, false)));
                 self.put(&answer);
             }
             Stage::Initiating(state) => {
@@ -204,7 +204,7 @@ impl Noise {
                 let Stage::Initiating(state) = old else { return Err(HandshakeError::Key) };
                 let keys = state.into_transport_mode().ok().filter(|_| read);
                 let Some(keys) = keys else { return self.fail(HandshakeError::Key) };
-                self.stage = Stage::Established(Box::new(Transport::new(keys, true)));
+                self.stage = Stage::Established(Box::new(Established::new(keys, true)));
             }
             Stage::Established(transport) => match transport.open(body) {
                 Some(bytes) => {
@@ -245,7 +245,7 @@ impl fmt::Debug for Noise {
     }
 }
 
-impl Transport {
+impl Established {
     const fn new(keys: TransportState, proven: bool) -> Self {
         let (sealed, opened, decrypted) = (0, 0, None);
         Self { keys, sealed, opened, proven, decrypted, ended: false, finished: false }

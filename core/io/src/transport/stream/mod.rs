@@ -3,7 +3,8 @@
 //!
 //! Each handshake or encryption protocol is a [`Session`], which is sans-IO like the state
 //! machines. A [`Channel`] moves bytes between the state machine, the session and a real or
-//! simulated [`Socket`]. To add a transport, implement [`Session`] and add a variant to [`Wire`].
+//! simulated [`Socket`]. To add a transport, implement [`Session`] and add a variant to
+//! [`Transport`].
 
 mod channel;
 mod connect;
@@ -33,8 +34,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 /// The transport of one connection, which determines how its data is encrypted.
 #[derive(Debug)]
-#[doc(alias = "Transport")]
-pub enum Wire {
+pub enum Transport {
     /// Plain TCP, without encryption.
     Plain,
     /// Noise with the cluster keys (`spec/link.md`, "Transport encryption").
@@ -46,7 +46,7 @@ pub enum Wire {
     Connect(Box<Connect>),
 }
 
-/// The settings for outbound connections that are dialed with [`host::Wire::Profile`].
+/// The settings for outbound connections that are dialed with [`host::Transport::Profile`].
 #[derive(Clone, Debug)]
 pub enum DialProfile {
     /// Connect directly, using TLS.
@@ -114,10 +114,9 @@ pub enum Event {
     Expiring,
 }
 
-/// The transport factory of a driver, which creates a [`Wire`] for each connection.
+/// The transport factory of a driver, which creates a [`Transport`] for each connection.
 #[derive(Clone, Debug)]
-#[doc(alias = "TransportFactory")]
-pub struct Wires {
+pub struct TransportFactory {
     /// Shared by all drivers of a node, so that they switch to new keys together.
     cluster: Option<Arc<RwLock<Cluster>>>,
     seed: Seed,
@@ -142,7 +141,7 @@ struct Cluster {
     prologue: Arc<[u8]>,
 }
 
-impl Wires {
+impl TransportFactory {
     /// Creates a factory without cluster keys, for a process that is not in a cluster or is in an
     /// unencrypted one.
     pub fn plain() -> Self {
@@ -181,8 +180,7 @@ impl Wires {
 
     /// Enables TLS on the given ports. `connections` is the driver's connection limit.
     #[must_use]
-    #[doc(alias = "with_tls")]
-    pub fn secured(self, tls: Vec<Arc<TlsPort>>, connections: usize) -> Self {
+    pub fn with_tls(self, tls: Vec<Arc<TlsPort>>, connections: usize) -> Self {
         Self { tls, connections, ..self }
     }
 
@@ -207,21 +205,20 @@ impl Wires {
         self
     }
 
-    /// Sets the profiles for outbound connections. [`host::Wire::Profile`] holds an index into this
-    /// list.
+    /// Sets the profiles for outbound connections. [`host::Transport::Profile`] holds an index into
+    /// this list.
     #[must_use]
-    #[doc(alias = "with_dial_profiles")]
     #[expect(clippy::needless_pass_by_value, reason = "a released signature")]
-    pub fn dialling(self, profiles: Arc<[DialProfile]>) -> Self {
+    pub fn with_dial_profiles(self, profiles: Arc<[DialProfile]>) -> Self {
         Self { profiles: Arc::new(RwLock::new(profiles.to_vec())), ..self }
     }
 
     /// Adds a profile to this factory and its clones, and returns the transport that selects it.
-    pub(crate) fn add_profile(&self, profile: DialProfile) -> host::Wire {
+    pub(crate) fn add_profile(&self, profile: DialProfile) -> host::Transport {
         let mut profiles = self.profiles.write().unwrap_or_else(PoisonError::into_inner);
         let number = u32::try_from(profiles.len()).expect("memory bounds the number of profiles");
         profiles.push(profile);
-        host::Wire::Profile(number)
+        host::Transport::Profile(number)
     }
 
     /// Returns whether a port must stop accepting, given its number of pending handshakes and
@@ -237,24 +234,26 @@ impl Wires {
     }
 
     /// Creates the transport for an outbound connection.
-    pub fn dialled(&mut self, wire: host::Wire) -> Wire {
-        match wire {
-            host::Wire::Plain => Wire::Plain,
-            host::Wire::Cluster => self.noise(Noise::dial),
-            host::Wire::Profile(number) => {
+    pub fn dialled(&mut self, transport: host::Transport) -> Transport {
+        match transport {
+            host::Transport::Plain => Transport::Plain,
+            host::Transport::Cluster => self.noise(Noise::dial),
+            host::Transport::Profile(number) => {
                 let profiles = self.profiles.read().unwrap_or_else(PoisonError::into_inner);
                 let profile = usize::try_from(number).ok().and_then(|at| profiles.get(at));
                 match profile.expect("the state machine dials only configured profiles") {
-                    DialProfile::Tls(profile) => Wire::Tls(Box::new(profile.dial())),
-                    DialProfile::Connect(to) => Wire::Connect(Box::new(Connect::new(to.clone()))),
+                    DialProfile::Tls(profile) => Transport::Tls(Box::new(profile.dial())),
+                    DialProfile::Connect(to) => {
+                        Transport::Connect(Box::new(Connect::new(to.clone())))
+                    }
                 }
             }
         }
     }
 
     /// Creates the channel for an outbound connection.
-    pub fn dial(&mut self, to: SocketAddr, wire: host::Wire) -> Channel {
-        Channel::with_prefaces(Origin::Dialled(to), self.dialled(wire), VecDeque::new())
+    pub fn dial(&mut self, to: SocketAddr, transport: host::Transport) -> Channel {
+        Channel::with_prefaces(Origin::Dialled(to), self.dialled(transport), VecDeque::new())
     }
 
     /// Creates the channel for a connection accepted on `port`.
@@ -271,7 +270,7 @@ impl Wires {
     #[doc(hidden)]
     pub fn accept_at(&mut self, index: usize, port: Port, peer: SocketAddr) -> Channel {
         let Some(prefaces) = self.listeners.get(&index) else { return self.accept(port, peer) };
-        Channel::with_prefaces(Origin::Accepted(port, peer), Wire::Plain, prefaces.clone())
+        Channel::with_prefaces(Origin::Accepted(port, peer), Transport::Plain, prefaces.clone())
     }
 
     pub(crate) fn accepts_plain(&self, port: Port) -> bool {
@@ -279,26 +278,26 @@ impl Wires {
     }
 
     /// Creates the transport that connections to `port` use unless a preface selects another.
-    pub(crate) fn transport(&mut self, port: Port) -> Wire {
+    pub(crate) fn transport(&mut self, port: Port) -> Transport {
         if let Some(tls_port) = self.tls.iter().find(|tls_port| tls_port.port() == port) {
             let tls = Tls::accept(tls_port.config()).expect("a loaded TLS config is valid");
-            return Wire::Tls(Box::new(tls));
+            return Transport::Tls(Box::new(tls));
         }
         match port {
-            Port::Proxy | Port::Upstream | Port::Admin | Port::Redirect => Wire::Plain,
+            Port::Proxy | Port::Upstream | Port::Admin | Port::Redirect => Transport::Plain,
             Port::Gossip => self.noise(Noise::accept),
         }
     }
 
-    fn noise(&mut self, make: fn(&Cluster, Seed) -> Noise) -> Wire {
-        let Some(cluster) = &self.cluster else { return Wire::Plain };
+    fn noise(&mut self, make: fn(&Cluster, Seed) -> Noise) -> Transport {
+        let Some(cluster) = &self.cluster else { return Transport::Plain };
         self.made += 1;
         let cluster = cluster.read().unwrap_or_else(PoisonError::into_inner).clone();
-        Wire::Noise(Box::new(make(&cluster, self.seed.fork_at("wire", self.made))))
+        Transport::Noise(Box::new(make(&cluster, self.seed.fork_at("wire", self.made))))
     }
 }
 
-impl Wire {
+impl Transport {
     /// Returns the transport's session, or `None` for plain TCP.
     pub fn session(&mut self) -> Option<&mut dyn Session> {
         match self {

@@ -17,7 +17,7 @@ pub(crate) use proxy_header::ProxyHeader;
 pub use proxy_header::ProxyProtocol;
 
 use super::inbox::Inbox;
-use super::{Socket, Stop, Wire};
+use super::{Socket, Stop, Transport};
 use bytes::{Buf as _, BytesMut};
 use pico_core::Outbox;
 use pico_core::host::{ConnectionInfo, Fault};
@@ -70,7 +70,7 @@ pub enum Verdict {
     /// Consume this many bytes, and continue with the next preface or the port's transport.
     Continue(usize),
     /// Consume this many bytes, skip the remaining prefaces, and use this transport.
-    Select(usize, Wire),
+    Select(usize, Transport),
     /// Consume the inspected bytes, send this reply, and inspect what follows. The peer must wait for
     /// the reply.
     Reply(&'static [u8]),
@@ -110,7 +110,7 @@ impl Preface for PlainHttp {
     fn inspect(&self, bytes: &[u8], _: &mut Facts) -> Verdict {
         match bytes {
             [] => Verdict::Need(1),
-            _ if Self::matches(bytes) => Verdict::Select(0, Wire::Plain),
+            _ if Self::matches(bytes) => Verdict::Select(0, Transport::Plain),
             _ => Verdict::Continue(0),
         }
     }
@@ -157,12 +157,12 @@ impl Stage {
         Ok(())
     }
 
-    /// Reads until all prefaces have decided, and replaces `wire` if one of them selects a
+    /// Reads until all prefaces have decided, and replaces `transport` if one of them selects a
     /// transport. Returns the unconsumed bytes.
     pub(super) fn run(
         &mut self,
         socket: &mut impl Socket,
-        wire: &mut Wire,
+        transport: &mut Transport,
     ) -> Result<BytesMut, Stop> {
         const REJECTED: Stop = Stop::Broken(Fault::Reset);
         while let Some(preface) = self.remaining.front() {
@@ -188,7 +188,7 @@ impl Stage {
                 }
                 Verdict::Continue(consumed) => consumed,
                 Verdict::Select(consumed, selected) => {
-                    *wire = selected;
+                    *transport = selected;
                     self.remaining.clear();
                     consumed
                 }

@@ -2,7 +2,7 @@
 
 use super::inbox::Inbox;
 use super::under_tls::ProxyTls;
-use super::{Event, Session, Wire};
+use super::{Event, Session, Transport};
 use crate::transport::tls::Profile;
 use bytes::{Buf as _, BytesMut};
 use data_encoding::BASE64;
@@ -98,7 +98,7 @@ impl Connect {
     /// Once the proxy has accepted the request, returns the transport to use with the server and
     /// any plaintext already received for the state machine. All bytes after the proxy's response
     /// come from the server.
-    pub fn opened(&mut self) -> Option<(Wire, BytesMut)> {
+    pub fn opened(&mut self) -> Option<(Transport, BytesMut)> {
         if self.stage != Stage::Open {
             return None;
         }
@@ -107,9 +107,9 @@ impl Connect {
             Some(profile) => {
                 let mut tls = profile.dial();
                 tls.received(early);
-                (Wire::Tls(Box::new(tls)), BytesMut::new())
+                (Transport::Tls(Box::new(tls)), BytesMut::new())
             }
-            None => (Wire::Plain, early),
+            None => (Transport::Plain, early),
         })
     }
 

@@ -3,7 +3,7 @@
 
 use super::preface::{Preface, Rejection, Stage};
 use super::under_tls::ProxyTls;
-use super::{Event, Session as _, Wire};
+use super::{Event, Session as _, Transport};
 use crate::transport::tls;
 use bytes::BytesMut;
 use pico_core::Outbox;
@@ -57,7 +57,7 @@ pub enum Origin {
 /// socket type.
 #[derive(Debug)]
 pub struct Channel {
-    wire: Wire,
+    transport: Transport,
     /// The outer TLS session, if the connection goes through an HTTPS proxy.
     proxy: Option<Box<ProxyTls>>,
     /// The preface stage, until it has finished.
@@ -110,24 +110,26 @@ pub(super) enum Finish {
 impl Channel {
     /// Creates the channel of a UDP flow, to which no preface or encryption applies.
     pub(crate) fn of_flow(port: Port, peer: SocketAddr) -> Self {
-        Self::with_prefaces(Origin::Accepted(port, peer), Wire::Plain, VecDeque::new())
+        Self::with_prefaces(Origin::Accepted(port, peer), Transport::Plain, VecDeque::new())
     }
 
-    /// Creates a channel that runs `prefaces` before it starts the transport `wire`.
+    /// Creates a channel that runs `prefaces` before it starts the transport `transport`.
     pub(crate) fn with_prefaces(
         origin: Origin,
-        wire: Wire,
+        transport: Transport,
         prefaces: VecDeque<Arc<dyn Preface>>,
     ) -> Self {
         let (Origin::Dialled(peer) | Origin::Accepted(_, peer)) = origin;
         let preface = (!prefaces.is_empty()).then(|| Box::new(Stage::new(prefaces, peer)));
-        let known = matches!(origin, Origin::Accepted(..)) && preface.is_none() && wire.is_open();
+        let known =
+            matches!(origin, Origin::Accepted(..)) && preface.is_none() && transport.is_open();
         let (reading, finish) = (Reading::On, Finish::No);
         let early = BytesMut::new();
-        let proxy = if let Wire::Connect(connect) = &wire { connect.proxy_tls() } else { None };
+        let proxy =
+            if let Transport::Connect(connect) = &transport { connect.proxy_tls() } else { None };
         let proxy = proxy.map(Box::new);
         Self {
-            wire,
+            transport,
             proxy,
             preface,
             info: None,
@@ -153,7 +155,7 @@ impl Channel {
     /// at 0, reading pauses unless a handshake is in progress.
     pub fn read(&mut self, socket: &mut impl Socket, capacity: usize) -> Result<Event, Stop> {
         if let Some(stage) = &mut self.preface {
-            let rest = stage.run(socket, &mut self.wire)?;
+            let rest = stage.run(socket, &mut self.transport)?;
             self.end_preface(rest);
             if self.known {
                 return Ok(Event::Open);
@@ -175,7 +177,7 @@ impl Channel {
             info.proxy = (direct != *peer).then_some(direct);
             self.info = (info != ConnectionInfo::default()).then(|| Box::new(info));
         }
-        match self.wire.session() {
+        match self.transport.session() {
             Some(_) if rest.is_empty() => {}
             Some(session) => {
                 self.has_read = true;
@@ -202,7 +204,7 @@ impl Channel {
     fn read_from(&mut self, socket: &mut impl Socket, capacity: usize) -> Result<Event, Stop> {
         loop {
             // Handshakes proceed regardless of the state machine's read capacity.
-            let full = capacity == 0 && self.wire.is_open();
+            let full = capacity == 0 && self.transport.is_open();
             if full && self.reading == Reading::On {
                 self.reading = Reading::Paused;
             }
@@ -212,7 +214,7 @@ impl Channel {
             if self.reading == Reading::Discard {
                 return Err(discard(socket));
             }
-            let Some(session) = self.wire.session() else {
+            let Some(session) = self.transport.session() else {
                 if !self.early.is_empty() {
                     return Ok(Event::Bytes(mem::take(&mut self.early)));
                 }
@@ -239,14 +241,14 @@ impl Channel {
                     // `Negotiated` event carries no application data, and the state machine waits
                     // for it before it accepts any data.
                     if self.is_tls()
-                        && let Some(session) = self.wire.session()
+                        && let Some(session) = self.transport.session()
                         && let Ok(Some(event)) = session.poll()
                     {
                         return Ok(event);
                     }
                 }
                 Ok(None) if self.pass_proxy() => {
-                    if self.wire.is_open() {
+                    if self.transport.is_open() {
                         return Ok(Event::Negotiated(None));
                     }
                 }
@@ -255,7 +257,7 @@ impl Channel {
                     // read.
                     let _ = self.flush(socket);
                     let bytes = socket.read()?;
-                    match self.wire.session() {
+                    match self.transport.session() {
                         Some(session) if !bytes.is_empty() => {
                             self.has_read = true;
                             session.received(bytes);
@@ -309,7 +311,7 @@ impl Channel {
             return Err(Stop::Pending);
         }
         let is_tls = self.is_tls();
-        let Some(session) = self.wire.session() else {
+        let Some(session) = self.transport.session() else {
             return socket.write(outbox).inspect_err(|stop| self.write_error = stop.fault());
         };
         self.sealed = session.seal(outbox);
@@ -318,7 +320,7 @@ impl Channel {
         // Mark the plaintext that was just encrypted as committed, meaning that it may reach the
         // peer. The exception is a broken socket that accepted none of the encrypted records. With
         // an HTTPS proxy, a record counts as accepted once the outer TLS session has committed it.
-        let left = self.wire.session().map(|session| session.outbox());
+        let left = self.transport.session().map(|session| session.outbox());
         if self.write_error.is_none()
             || left.map(|left| left.len() - left.committed()) != Some(records)
         {
@@ -358,7 +360,7 @@ impl Channel {
         if !matches!(self.finish, Finish::Requested | Finish::Queued) {
             return Ok(());
         }
-        if let Some(session) = self.wire.session()
+        if let Some(session) = self.transport.session()
             && self.reading != Reading::Discard
         {
             if !session.is_open() {
@@ -386,14 +388,14 @@ impl Channel {
     pub fn handshake_error(&mut self) -> Option<HandshakeError> {
         match self.origin {
             Origin::Dialled(_) if !self.known => None,
-            Origin::Dialled(_) | Origin::Accepted(..) => self.wire.session()?.cut(),
+            Origin::Dialled(_) | Origin::Accepted(..) => self.transport.session()?.cut(),
         }
     }
 
     /// Returns the notice about an accepted connection whose TLS handshake has failed.
     pub(crate) fn handshake_failure(&mut self) -> Option<Notice> {
-        let (Origin::Accepted(port, peer), Wire::Tls(tls), false) =
-            (self.origin, &mut self.wire, self.known)
+        let (Origin::Accepted(port, peer), Transport::Tls(tls), false) =
+            (self.origin, &mut self.transport, self.known)
         else {
             return None;
         };
@@ -405,7 +407,8 @@ impl Channel {
 
     /// Explains why TLS with the peer or with an HTTPS proxy failed.
     pub(crate) fn tls_rejection(&self) -> Option<&tls::Rejection> {
-        let own = if let Wire::Tls(tls) = &self.wire { tls.rejection.as_deref() } else { None };
+        let own =
+            if let Transport::Tls(tls) = &self.transport { tls.rejection.as_deref() } else { None };
         own.or_else(|| self.proxy.as_ref()?.rejection())
     }
 
@@ -416,7 +419,7 @@ impl Channel {
 
     /// Returns whether the transport is TLS.
     pub const fn is_tls(&self) -> bool {
-        matches!(self.wire, Wire::Tls(_))
+        matches!(self.transport, Transport::Tls(_))
     }
 
     /// Converts a transport event to the corresponding input for the state machine.
@@ -460,12 +463,12 @@ impl Channel {
 
     /// Returns whether the transport is plain TCP, without encryption.
     pub const fn is_plain(&self) -> bool {
-        matches!(self.wire, Wire::Plain)
+        matches!(self.transport, Transport::Plain)
     }
 
     /// Returns whether the transport is ready to send application data.
     pub fn is_open(&self) -> bool {
-        self.preface.is_none() && self.wire.is_open()
+        self.preface.is_none() && self.transport.is_open()
     }
 
     pub(super) const fn is_in_preface(&self) -> bool {
@@ -479,7 +482,7 @@ impl Channel {
 
     /// Returns whether all of the transport's own buffered output has been written to the socket.
     pub fn is_flushed(&mut self) -> bool {
-        self.wire.session().is_none_or(|session| session.outbox().is_empty())
+        self.transport.session().is_none_or(|session| session.outbox().is_empty())
             && self.proxy.as_ref().is_none_or(|proxy| proxy.is_flushed())
     }
 
@@ -517,9 +520,9 @@ impl Channel {
     /// Replaces the HTTP CONNECT handshake with the transport to the server (TLS or plain TCP) once
     /// the proxy has accepted the request. Returns whether the transport changed.
     fn pass_proxy(&mut self) -> bool {
-        let Wire::Connect(connect) = &mut self.wire else { return false };
+        let Transport::Connect(connect) = &mut self.transport else { return false };
         let Some(opened) = connect.opened() else { return false };
-        (self.wire, self.early) = opened;
+        (self.transport, self.early) = opened;
         true
     }
 
@@ -529,7 +532,7 @@ impl Channel {
             return Err(Stop::Broken(fault));
         }
         // Many HTTP implementations close TLS connections without `close_notify`.
-        if let Wire::Tls(tls) = &self.wire
+        if let Transport::Tls(tls) = &self.transport
             && self.is_open()
         {
             // A response that is delimited by the FIN is certainly incomplete if a record is.
@@ -539,13 +542,13 @@ impl Channel {
             self.reading = Reading::Ended;
             return Ok(Event::Truncated);
         }
-        let awaits_proxy = matches!(self.wire, Wire::Connect(_));
+        let awaits_proxy = matches!(self.transport, Transport::Connect(_));
         Err(Stop::Broken(if awaits_proxy { Fault::Proxy(ProxyError::Ended) } else { Fault::Reset }))
     }
 
     /// Writes the transport's buffered output: encrypted records and handshake messages.
     fn flush(&mut self, socket: &mut impl Socket) -> Result<(), Stop> {
-        while let Some(session) = self.wire.session()
+        while let Some(session) = self.transport.session()
             && !session.outbox().is_empty()
         {
             if self.write_error.is_some() {

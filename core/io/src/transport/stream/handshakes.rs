@@ -73,8 +73,7 @@ impl PendingHandshakes {
 
     /// Returns a connection to drop: one whose handshake has timed out, or the oldest Noise
     /// handshake if there are too many.
-    #[doc(alias = "expired")]
-    pub fn late(&mut self, now: Instant) -> Option<ConnId> {
+    pub fn pop_expired(&mut self, now: Instant) -> Option<ConnId> {
         if self.is_empty() {
             return None;
         }
@@ -166,19 +165,22 @@ mod tests {
         handshakes.begin(now, all[0]);
         handshakes.begin(now, all[1]);
         assert_eq!(
-            (handshakes.late(now), handshakes.deadline()),
+            (handshakes.pop_expired(now), handshakes.deadline()),
             (None, Some(now + NOISE_TIMEOUT))
         );
         handshakes.forget(all[0]);
-        assert_eq!(handshakes.late(now + NOISE_TIMEOUT), Some(all[1]));
+        assert_eq!(handshakes.pop_expired(now + NOISE_TIMEOUT), Some(all[1]));
         handshakes.forget(all[1]);
-        assert_eq!((handshakes.late(now + NOISE_TIMEOUT), handshakes.deadline()), (None, None));
+        assert_eq!(
+            (handshakes.pop_expired(now + NOISE_TIMEOUT), handshakes.deadline()),
+            (None, None)
+        );
         for conn in &all {
             handshakes.begin(now, *conn);
         }
-        assert_eq!(handshakes.late(now), Some(all[0]));
+        assert_eq!(handshakes.pop_expired(now), Some(all[0]));
         handshakes.forget(all[0]);
-        assert_eq!(handshakes.late(now), None);
+        assert_eq!(handshakes.pop_expired(now), None);
     }
 
     #[test]
@@ -190,9 +192,9 @@ mod tests {
         for conn in &all {
             handshakes.begin_tls(now, Port::Proxy, *conn);
         }
-        assert_eq!((handshakes.late(now), handshakes.deadline()), (None, Some(due)));
+        assert_eq!((handshakes.pop_expired(now), handshakes.deadline()), (None, Some(due)));
         handshakes.forget(all[0]);
-        assert_eq!(handshakes.late(due), Some(all[1]));
+        assert_eq!(handshakes.pop_expired(due), Some(all[1]));
         let counts = [Port::Proxy, Port::Upstream].map(|port| handshakes.count(port));
         assert_eq!(counts, [all.len() - 1, 0]);
     }
