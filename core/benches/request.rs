@@ -83,12 +83,14 @@ impl Stage {
     }
 
     fn settle(&mut self) {
-        let mut letters = VecDeque::new();
+        let mut messages = VecDeque::new();
         loop {
             while let Some(action) = self.worker.poll() {
                 match action {
                     Action::Write(conn) => self.write(conn),
-                    Action::Letter { letter, .. } => letters.push_back((Address::Node, letter)),
+                    Action::Letter { letter: message, .. } => {
+                        messages.push_back((Address::Node, message))
+                    }
                     Action::Dial { .. }
                     | Action::Resolve { .. }
                     | Action::Read(_)
@@ -101,14 +103,14 @@ impl Stage {
                 }
             }
             while let Some(action) = self.node.poll() {
-                if let Action::Letter { to, letter } = action {
-                    letters.push_back((to, letter));
+                if let Action::Letter { to, letter: message } = action {
+                    messages.push_back((to, message));
                 }
             }
-            match letters.pop_front() {
-                Some((Address::Node, letter)) => self.node.handle(NOW, Input::Letter(letter)),
-                Some((Address::Worker(_), letter)) => {
-                    self.worker.handle(NOW, Input::Letter(letter));
+            match messages.pop_front() {
+                Some((Address::Node, message)) => self.node.handle(NOW, Input::Letter(message)),
+                Some((Address::Worker(_), message)) => {
+                    self.worker.handle(NOW, Input::Letter(message));
                 }
                 // This benchmark uses no tokens, so nothing needs verification.
                 Some((Address::Verifier, _)) => {}

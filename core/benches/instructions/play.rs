@@ -244,14 +244,14 @@ impl Setup {
             self.join(End::Node(at, conn), far);
             self.nodes[at].queues.events.push_back(Input::Connected { conn, peer });
         }
-        while let Some(letter) = self.nodes[at].queues.letters.pop_front() {
-            if let Message::Node(ToNode::Changed(change)) = letter {
+        while let Some(message) = self.nodes[at].queues.messages.pop_front() {
+            if let Message::Node(ToNode::Changed(change)) = message {
                 self.spread(&change.into());
-            } else if let Message::Node(ToNode::RateUsage(_, usage)) = letter {
+            } else if let Message::Node(ToNode::RateUsage(_, usage)) = message {
                 let receipts =
                     ToWorker::RateReceipts(usage.iter().map(RateReceipt::local).collect());
                 self.nodes[at].queues.events.push_back(Input::Letter(Message::Worker(receipts)));
-            } else if let Message::Verifier(ToVerifier::Verify { port, token, .. }) = letter {
+            } else if let Message::Verifier(ToVerifier::Verify { port, token, .. }) = message {
                 let endpoints = vec![EndpointPattern::parse("*").expect("valid endpoint pattern")];
                 let lasts = Duration::from_hours(1);
                 let grant = Grant { endpoints, lasts, ..Grant::default() };
@@ -316,11 +316,11 @@ impl Setup {
             let target = if at == last { upstream.place } else { Target::Node(instance_id(last)) };
             routes.apply(&Change::Put(endpoint.clone(), Upstream { place: target, ..*upstream }));
             let peers = if at == last { Arc::default() } else { Arc::clone(&self.peers) };
-            let letters = [
+            let messages = [
                 Message::Worker(ToWorker::Peers(peers)),
                 Message::Worker(ToWorker::Routes(Arc::new(routes.clone()))),
             ];
-            node.queues.events.extend(letters.map(Input::Letter));
+            node.queues.events.extend(messages.map(Input::Letter));
         }
     }
 }

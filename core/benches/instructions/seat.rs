@@ -22,7 +22,7 @@ pub(crate) struct Queues<L> {
     /// Bytes that the host has written.
     pub written: VecDeque<(ConnId, BytesMut)>,
     pub dialled: VecDeque<(ConnId, SocketAddr)>,
-    pub letters: VecDeque<L>,
+    pub messages: VecDeque<L>,
     /// Connections that the host has closed.
     pub closed: Vec<ConnId>,
     /// Connections whose outbox has to be written.
@@ -36,7 +36,7 @@ impl<H: Host> Driver<H> {
             received: VecDeque::new(),
             written: VecDeque::new(),
             dialled: VecDeque::new(),
-            letters: VecDeque::new(),
+            messages: VecDeque::new(),
             closed: Vec::new(),
             writing: Vec::new(),
         };
@@ -78,7 +78,7 @@ impl<H: Host> Turn<H> for Queues<H::Letter> {
         match action {
             Action::Write(conn) => self.writing.push(conn),
             Action::Dial { conn, to, .. } => self.dialled.push_back((conn, to)),
-            Action::Letter { letter, .. } => self.letters.push_back(letter),
+            Action::Letter { letter: message, .. } => self.messages.push_back(message),
             Action::Resolve { ask, host, port } => {
                 let result =
                     Ok(vec![SocketAddr::new(host.parse().expect("host is an IP address"), port)]);

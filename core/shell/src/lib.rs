@@ -20,7 +20,7 @@ mod compat;
 #[cfg(feature = "cli")]
 pub use cli::main;
 #[doc(hidden)]
-pub use compat::aliases::{Notes, Wires};
+pub use compat::aliases::{Notes, Post, Wires};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use compat::paths::bench;
@@ -28,7 +28,7 @@ pub use compat::paths::bench;
 pub use compat::paths::{admin, auth, balancer, command, tls, wire};
 #[doc(inline)]
 pub use pico_io::{
-    driver::{Driver, LogSink, Wiring, mail::Post},
+    driver::{Driver, LogSink, Wiring, mail::Mailboxes},
     sys::{clock::Clock, platform::Platform},
     transport::stream::TransportFactory,
 };

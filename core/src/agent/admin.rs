@@ -80,8 +80,8 @@ impl AdminPort {
         }
         for (id, worker) in (0..).map(WorkerId).zip(&mut self.workers) {
             if !worker.status.finished && !core::mem::replace(&mut worker.asked, true) {
-                let (to, letter) = (Address::Worker(id), Message::StatusRequest);
-                self.io.actions.push_back(Action::Letter { to, letter });
+                let (to, message) = (Address::Worker(id), Message::StatusRequest);
+                self.io.actions.push_back(Action::Letter { to, letter: message });
             }
         }
     }

@@ -144,18 +144,18 @@ impl Server {
 
     fn act(&mut self, now: Instant, action: Action<Message>) {
         match action {
-            Action::Letter { to: Address::Node, letter } => {
-                if let Message::Node(ToNode::Changed(change)) = &letter {
+            Action::Letter { to: Address::Node, letter: message } => {
+                if let Message::Node(ToNode::Changed(change)) = &message {
                     if change.weight().is_some() {
                         self.serving.extend(tunnel(change.target()));
                     } else {
                         self.serving.retain(|conn| Some(*conn) != tunnel(change.target()));
                     }
                 }
-                self.node.handle(now, Input::Letter(letter));
+                self.node.handle(now, Input::Letter(message));
             }
-            Action::Letter { to: Address::Worker(_), letter } => {
-                self.worker.handle(now, Input::Letter(letter));
+            Action::Letter { to: Address::Worker(_), letter: message } => {
+                self.worker.handle(now, Input::Letter(message));
             }
             Action::Finish(conn) => self.conns.entry(conn).or_default().finished = true,
             Action::Close(conn) => self.conns.entry(conn).or_default().closed = true,

@@ -100,9 +100,9 @@ impl RequestPath {
             };
             self.calls.iter().any(is)
         };
-        let mut letters = step.inputs.iter().filter(|entry| is_message(entry));
-        let own = letters.clone().any(about);
-        let all = letters.all(about) && !step.inputs.iter().any(is_read);
+        let mut messages = step.inputs.iter().filter(|entry| is_message(entry));
+        let own = messages.clone().any(about);
+        let all = messages.all(about) && !step.inputs.iter().any(is_read);
         if own {
             turns.insert(step.serial);
         }

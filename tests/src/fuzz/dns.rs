@@ -47,8 +47,8 @@ fn check(query: &[u8], response: &[u8]) {
 
 fn responder() -> DnsResponder {
     let mut zones = Zones::new(["*.a.test"], None);
-    for letter in ["x", "y"] {
-        zones.add("_acme-challenge.a.test", &letter.repeat(43));
+    for message in ["x", "y"] {
+        zones.add("_acme-challenge.a.test", &message.repeat(43));
     }
     let mut responder = DnsResponder::default();
     responder.handle(Instant::ZERO, Input::Letter(Arc::new(zones)));

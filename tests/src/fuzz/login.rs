@@ -97,13 +97,14 @@ impl Node {
         self.worker.handle(now, Input::Received { conn, bytes: request.into() });
         let mut calls = Vec::new();
         while let Some(action) = self.worker.poll() {
-            let Action::Letter { letter, .. } = action else { continue };
-            if let Message::Node(ToNode::FindUpstream(call)) = letter {
+            let Action::Letter { letter: message, .. } = action else { continue };
+            if let Message::Node(ToNode::FindUpstream(call)) = message {
                 calls.push((call.endpoint.encode().to_string(), call.head));
-            } else if let Message::Driver(DriverRequest::RedeemCode(request)) = letter
-                && let Action::Letter { letter, .. } = request.reply(login::redeem(&request))
+            } else if let Message::Driver(DriverRequest::RedeemCode(request)) = message
+                && let Action::Letter { letter: message, .. } =
+                    request.reply(login::redeem(&request))
             {
-                self.worker.handle(now, Input::Letter(letter));
+                self.worker.handle(now, Input::Letter(message));
             }
         }
         let pieces = self.worker.outbox(conn).into_iter().flat_map(pico_core::Outbox::pieces);

@@ -119,8 +119,8 @@ impl Api {
                 let start = written.len();
                 written.extend(self.worker.outbox(conn).expect("a connection").pieces().flatten());
                 self.worker.handle(NOW, Input::Sent { conn, count: written.len() - start });
-            } else if let Action::Letter { letter, .. } = action {
-                self.deliver(letter);
+            } else if let Action::Letter { letter: message, .. } = action {
+                self.deliver(message);
             }
             while let Some(change) = self.worker.poll_port_change() {
                 self.deliver(Message::Worker(ToWorker::PortChanged(change.into(), Ok(()))));

@@ -189,10 +189,10 @@ impl<H: Host> Driver<H> {
             out.public_ports
                 .extend(change.endpoint.clone().filter(|_| !is_busy).map(|it| (key, it)));
             let result = if is_busy { Err("address in use".into()) } else { Ok(()) };
-            if let Some(letter) =
+            if let Some(message) =
                 self.host.notice(Notice::PortChanged(change.clone().into(), result))
             {
-                self.sockets.push(Input::Letter(letter), 0);
+                self.sockets.push(Input::Letter(message), 0);
             }
         }
         !changes.is_empty()
@@ -243,14 +243,14 @@ where
             Delivery::Resolved { ask, result, cause } => {
                 sockets.push(Input::Resolved { ask, result }, cause);
             }
-            Delivery::Letter(letter, cause) => {
-                let letter =
-                    letter.downcast().expect("the message has the receiver's message type");
-                sockets.push(Input::Letter(*letter), cause);
+            Delivery::Letter(message, cause) => {
+                let message =
+                    message.downcast().expect("the message has the receiver's message type");
+                sockets.push(Input::Letter(*message), cause);
             }
             Delivery::Notice(notice) => {
-                if let Some(letter) = self.host.notice(notice) {
-                    sockets.push(Input::Letter(letter), 0);
+                if let Some(message) = self.host.notice(notice) {
+                    sockets.push(Input::Letter(message), 0);
                 }
             }
             Delivery::Datagram(datagram) => sockets.receive(datagram),

@@ -113,7 +113,7 @@ where
                 self.sockets.wake(Token::Accept(0));
             }
             Action::Datagram { to, bytes } => self.send_datagram(to, bytes),
-            Action::Letter { to, letter } => self.post(to, Box::new(letter)),
+            Action::Letter { to, letter: message } => self.post(to, Box::new(message)),
             Action::Note(event) => self.out.log_events.push((self.now, self.sockets.id, event)),
             Action::Done => self.sockets.done = true,
         }
@@ -243,9 +243,9 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
                 } else if let Input::Accepted { .. } = &input {
                     self.sockets.end_handshake(conn);
                 }
-                if let Some(letter) = notice.and_then(|notice| host.notice(notice)) {
+                if let Some(message) = notice.and_then(|notice| host.notice(notice)) {
                     self.sockets.inbox.push_front((input, cause));
-                    return Some((Input::Letter(letter), cause));
+                    return Some((Input::Letter(message), cause));
                 }
                 Some((input, cause))
             }
@@ -346,12 +346,12 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
 
     /// Sends a message to a mailbox after a random delay. Order is preserved only between one
     /// sender and one receiver.
-    fn post(&mut self, to: Address, letter: Box<dyn Any>) {
-        let delay = self.sockets.rng.span(Duration::ZERO, LETTER_MAX);
+    fn post(&mut self, to: Address, message: Box<dyn Any>) {
+        let delay = self.sockets.rng.span(Duration::ZERO, MESSAGE_MAX);
         let last = self.sockets.posted.entry(to).or_default();
         *last = (self.now + delay).max(*last);
         let (instance, cause) = (self.sockets.instance, self.turn);
-        self.out.events.add(*last, Event::Post { instance, to, letter, cause });
+        self.out.events.add(*last, Event::Post { instance, to, message, cause });
     }
 }
 
@@ -396,6 +396,6 @@ const TURN_MAX: usize = 32;
 /// Size of the driver's read buffer.
 const READ_MAX: usize = 64 * 1024;
 /// Maximum latency of a message between two threads.
-const LETTER_MAX: Duration = Duration::from_micros(200);
+const MESSAGE_MAX: Duration = Duration::from_micros(200);
 /// Maximum latency of a DNS lookup.
 const LOOKUP_MAX: Duration = Duration::from_millis(50);

@@ -91,7 +91,7 @@ pub(super) fn input<L: Debug + 'static>(hash: &mut Hash, input: &Input<L>) {
         Input::Expiring { conn } => add(hash, 15, conn),
         Input::Letter(written) => {
             hash.number(10);
-            letter(hash, written);
+            message(hash, written);
         }
     }
 }
@@ -119,7 +119,7 @@ pub(super) fn action<L: Debug + 'static>(hash: &mut Hash, action: &Action<L>) {
         }
         Action::Letter { to, letter: written } => {
             add(hash, 28, to);
-            letter(hash, written);
+            message(hash, written);
         }
         Action::Note(event) => {
             hash.number(29);
@@ -132,11 +132,11 @@ pub(super) fn action<L: Debug + 'static>(hash: &mut Hash, action: &Action<L>) {
 /// Hashes a node's message in its released form, so that restructuring internal types does not
 /// change traces. Other messages count only by their time, their recipient and their effects.
 #[expect(clippy::wildcard_enum_match_arm, reason = "`Debug` covers all other messages")]
-fn letter<L: Debug + 'static>(hash: &mut Hash, letter: &L) {
-    let message = (letter as &dyn Any).downcast_ref::<Message>();
+fn message<L: Debug + 'static>(hash: &mut Hash, mail: &L) {
+    let message = (mail as &dyn Any).downcast_ref::<Message>();
     let released = message.cloned().and_then(Letter::from_message);
-    let Some(letter) = released else { return };
-    match &letter {
+    let Some(mail) = released else { return };
+    match &mail {
         Letter::Ask { to, call, word: StreamEvent::Data { bytes, end } } => {
             add(hash, 41, (to, call.worker, call.conn, call.serial, end));
             hash.bytes(bytes);
@@ -148,13 +148,13 @@ fn letter<L: Debug + 'static>(hash: &mut Hash, letter: &L) {
         Letter::Routes(routes) => add(hash, 43, routes.len()),
         Letter::Answer { word: StreamEvent::Reset(reset), .. } => {
             sometimes!(NotStarted if !reset.started);
-            hash.shown(&letter);
+            hash.shown(&mail);
         }
         Letter::Ask { word: StreamEvent::Request { .. }, .. } | Letter::Relay { .. } => {
             sometimes!(AcrossWorkers);
-            hash.shown(&letter);
+            hash.shown(&mail);
         }
-        _ => hash.shown(&letter),
+        _ => hash.shown(&mail),
     }
 }
 

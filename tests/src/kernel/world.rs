@@ -119,7 +119,7 @@ pub(super) enum Event {
     Post {
         instance: ProcessInstance,
         to: Address,
-        letter: Box<dyn Any>,
+        message: Box<dyn Any>,
         cause: u64,
     },
 }
@@ -279,8 +279,8 @@ impl World {
     }
 
     /// Sends a message to a state machine from outside the simulation.
-    pub fn send<L: 'static>(&mut self, machine: MachineId, letter: L) {
-        let delivery = Delivery::Letter(Box::new(letter), 0);
+    pub fn send<L: 'static>(&mut self, machine: MachineId, message: L) {
+        let delivery = Delivery::Letter(Box::new(message), 0);
         self.out.events.add(self.now, Event::Deliver(machine, delivery));
     }
 
@@ -425,11 +425,11 @@ impl World {
                     self.deliver(id, Delivery::Datagram(datagram));
                 }
             }
-            Event::Post { instance, to, letter, cause } => {
+            Event::Post { instance, to, message, cause } => {
                 if self.processes[instance.process.0].restarts == instance.restarts
                     && let Some(id) = self.locations.get(&(instance.process, to))
                 {
-                    self.deliver(*id, Delivery::Letter(letter, cause));
+                    self.deliver(*id, Delivery::Letter(message, cause));
                 }
             }
         }

@@ -238,8 +238,8 @@ impl Subject for Agent {
             Step::Node(..) => None,
             Step::Resolved(found) => {
                 let result = self.checks.pop_front().as_ref().map(passwords::answer);
-                let letter = result.map(|result| Input::Letter(Message::PasswordChecked(result)));
-                events.extend(letter.map(Event::Input));
+                let mail = result.map(|result| Input::Letter(Message::PasswordChecked(result)));
+                events.extend(mail.map(Event::Input));
                 self.batches = 0;
                 events.push(Event::Input(Input::Letter(Message::CaptureAck)));
                 self.resolved(*found)

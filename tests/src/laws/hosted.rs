@@ -76,7 +76,7 @@ pub fn sum_input<L: Debug + 'static>(input: &Input<L>, sum: &mut Hash) {
         | Input::Unlistened(_)
         | Input::Resolved { .. }
         | Input::Wall(_) => sum.shown(input),
-        Input::Letter(letter) => sum_letter(letter, sum),
+        Input::Letter(message) => sum_message(message, sum),
     }
 }
 
@@ -87,9 +87,9 @@ pub fn sum_action<L: Debug + 'static>(action: &Action<L>, sum: &mut Hash) {
             sum.number(to.port().into());
             sum.bytes(bytes);
         }
-        Action::Letter { to, letter } => {
+        Action::Letter { to, letter: message } => {
             sum.shown(to);
-            sum_letter(letter, sum);
+            sum_message(message, sum);
         }
         Action::Dial { .. }
         | Action::Resolve { .. }
@@ -105,9 +105,9 @@ pub fn sum_action<L: Debug + 'static>(action: &Action<L>, sum: &mut Hash) {
 
 /// Adds a message to the trace hash. For a routing table, which is large and mostly empty, only the
 /// length is hashed.
-fn sum_letter<L: Debug + 'static>(letter: &L, sum: &mut Hash) {
-    match (letter as &dyn Any).downcast_ref::<Message>() {
+fn sum_message<L: Debug + 'static>(message: &L, sum: &mut Hash) {
+    match (message as &dyn Any).downcast_ref::<Message>() {
         Some(Message::Worker(ToWorker::Routes(routes))) => sum.number(routes.len() as u64),
-        Some(_) | None => sum.shown(letter),
+        Some(_) | None => sum.shown(message),
     }
 }

@@ -122,8 +122,8 @@ impl Node {
         Self::message(ToNode::SyncRequest { worker, conn, bytes })
     }
 
-    fn on_message(&mut self, to: Address, letter: Message) {
-        match letter {
+    fn on_message(&mut self, to: Address, message: Message) {
+        match message {
             Message::Worker(ToWorker::SyncResponse { to: conn, bytes }) => {
                 assert!(self.open.remove(&conn), "an unknown or duplicate sync response");
                 if !bytes.is_empty() {
@@ -141,7 +141,7 @@ impl Node {
             }
             Message::Worker(_) => assert!(matches!(to, Address::Worker(_))),
             Message::Node(_) | Message::Verifier(_) | Message::Driver(_) | _ => {
-                panic!("unexpected {letter:?} from a node")
+                panic!("unexpected {message:?} from a node")
             }
         }
     }
@@ -335,7 +335,7 @@ impl Subject for Node {
                     self.pings.pop_front();
                 }
             }
-            Action::Letter { to, letter } => self.on_message(to, letter),
+            Action::Letter { to, letter: mail } => self.on_message(to, mail),
             Action::Done => self.over = true,
             Action::Write(_) | Action::Read(_) | Action::Finish(_) | Action::Note(_) => {}
             Action::Unlisten(_) => panic!("unexpected {action:?} from a node"),

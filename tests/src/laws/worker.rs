@@ -183,25 +183,25 @@ impl Worker {
         }))
     }
 
-    fn on_message(&mut self, letter: Message, seen: &mut Seen) {
+    fn on_message(&mut self, message: Message, seen: &mut Seen) {
         if let Message::Worker(
             ToWorker::CallerEvent { call, event, .. } | ToWorker::CalleeEvent { call, event },
-        ) = &letter
+        ) = &message
         {
             self.track_event(*call, event);
         }
         if let Message::Worker(
             ToWorker::CallerEvent { call, event: StreamEvent::Data { bytes, end }, .. }
             | ToWorker::CalleeEvent { call, event: StreamEvent::Data { bytes, end } },
-        ) = &letter
+        ) = &message
             && !self.half_closed
             && !self.linked
         {
             seen.bytes(&format!("call {call:?}"), "data", bytes);
             return seen.exact(end);
         }
-        seen.exact(&letter);
-        match letter {
+        seen.exact(&message);
+        match message {
             Message::Node(ToNode::FindUpstream(sought)) => self.sought.push(*sought),
             Message::Node(ToNode::AdminRequest(request)) => self.inquiries.push(request),
             Message::Node(ToNode::Changed(change)) => self.routes.apply(&change.into()),
@@ -396,9 +396,9 @@ impl Subject for Worker {
 
     fn observe(&mut self, action: Action<Message>, seen: &mut Seen) {
         match action {
-            Action::Letter { to, letter } => {
+            Action::Letter { to, letter: message } => {
                 assert_ne!(to, Address::Worker(ME), "a worker sent a message to itself");
-                self.on_message(letter, seen);
+                self.on_message(message, seen);
             }
             Action::Close(id) => {
                 seen.exact(&action);

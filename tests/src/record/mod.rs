@@ -171,7 +171,7 @@ fn copy_of_input<L: Clone>(input: &Input<L>) -> Input<L> {
         Input::Resolved { ask, result } => Input::Resolved { ask: *ask, result: result.clone() },
         Input::Datagram { from, bytes } => Input::Datagram { from: *from, bytes: bytes.clone() },
         Input::Wall(unix_time) => Input::Wall(*unix_time),
-        Input::Letter(letter) => Input::Letter(letter.clone()),
+        Input::Letter(message) => Input::Letter(message.clone()),
     }
 }
 
@@ -188,7 +188,9 @@ fn copy_of_action<L: Clone>(action: &Action<L>) -> Action<L> {
         Action::Finish(conn) => Action::Finish(*conn),
         Action::Close(conn) => Action::Close(*conn),
         Action::Unlisten(port) => Action::Unlisten(*port),
-        Action::Letter { to, letter } => Action::Letter { to: *to, letter: letter.clone() },
+        Action::Letter { to, letter: message } => {
+            Action::Letter { to: *to, letter: message.clone() }
+        }
         Action::Datagram { to, bytes } => Action::Datagram { to: *to, bytes: bytes.clone() },
         Action::Note(event) => Action::Note(event.clone()),
         Action::Done => Action::Done,

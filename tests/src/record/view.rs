@@ -107,7 +107,7 @@ impl View<'_> {
             Input::Unlistened(port) => self.event("ports", &("closed", port)),
             Input::Resolved { result, .. } => self.event("look-ups", result),
             Input::Datagram { from, bytes } => self.event("datagrams", &(from, bytes)),
-            Input::Letter(letter) => letter.normalize("from", self),
+            Input::Letter(message) => message.normalize("from", self),
         }
     }
 
@@ -124,7 +124,9 @@ impl View<'_> {
             Action::Write(_) | Action::Read(_) => {}
             Action::Resolve { host, port, .. } => self.event("look-ups", &(host, port)),
             Action::Unlisten(port) => self.event("ports", &("close", port)),
-            Action::Letter { to, letter } => letter.normalize(&format!("to {to:?}"), self),
+            Action::Letter { to, letter: message } => {
+                message.normalize(&format!("to {to:?}"), self)
+            }
             Action::Datagram { to, bytes } => self.event("datagrams", &(to, bytes)),
             Action::Note(event) => self.event("notes", &normalize_log_event(event)),
             Action::Done => self.event("life", &"done"),

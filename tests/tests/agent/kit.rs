@@ -114,8 +114,8 @@ impl Rig {
                 Action::Letter { letter: Message::CheckPassword(check), .. } => {
                     self.checks.push(*check);
                 }
-                Action::Letter { to, letter } if to == Recipient::Inspector.address() => {
-                    self.captures.push(letter);
+                Action::Letter { to, letter: message } if to == Recipient::Inspector.address() => {
+                    self.captures.push(message);
                 }
                 Action::Letter { .. } | Action::Unlisten(_) | Action::Datagram { .. } => {
                     panic!("unexpected action from an agent")

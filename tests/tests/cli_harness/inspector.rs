@@ -91,8 +91,8 @@ impl Inspector {
     fn settle(&mut self) {
         self.server.tick(self.now);
         while let Some(action) = self.server.poll() {
-            if let Action::Letter { to, letter } = action {
-                self.sent.push((to, letter));
+            if let Action::Letter { to, letter: message } = action {
+                self.sent.push((to, message));
             } else if let Action::Write(conn) = action
                 && let Some(outbox) = self.server.outbox(conn).filter(|outbox| !outbox.is_empty())
             {

@@ -5,7 +5,7 @@ use pico_core::host::{Action, Address, DATAGRAM_MAX, Host, Input};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::{Instant, Machine, Outbox};
 use pico_io::transport::stream::TransportFactory;
-use pico_shell::{Clock, Driver, Platform, Post, Wiring, listen};
+use pico_shell::{Clock, Driver, Mailboxes, Platform, Wiring, listen};
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -129,7 +129,7 @@ impl Host for Echo {
 /// An echo host running on its own driver thread, which is stopped on drop.
 struct Running {
     address: SocketAddr,
-    post: Post<()>,
+    mailboxes: Mailboxes<()>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -146,10 +146,10 @@ fn start<P: Platform>(before: &[u8]) -> (Running, UdpSocket, Receiver<usize>) {
         peer.send_to(&[*byte], address).unwrap();
     }
     let (turns, seen) = channel();
-    let post = Post::new(1);
+    let mailboxes = Mailboxes::new(1);
     let wiring = Wiring {
         clock: Clock::start(),
-        post: post.clone(),
+        post: mailboxes.clone(),
         me: ME,
         ports: Vec::new(),
         datagrams: Some(datagrams),
@@ -160,7 +160,7 @@ fn start<P: Platform>(before: &[u8]) -> (Running, UdpSocket, Receiver<usize>) {
         let host = Echo { actions: VecDeque::new(), count: 0, turns };
         P::block_on(async { Driver::<P, Echo>::new(host, wiring).unwrap().await }).unwrap();
     });
-    (Running { address, post, thread: Some(thread) }, peer, seen)
+    (Running { address, mailboxes, thread: Some(thread) }, peer, seen)
 }
 
 fn receive(peer: &UdpSocket) -> Vec<u8> {
@@ -172,7 +172,7 @@ fn receive(peer: &UdpSocket) -> Vec<u8> {
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.post.send(ME, ());
+        self.mailboxes.send(ME, ());
         let ended = self.thread.take().map(JoinHandle::join);
         assert!(std::thread::panicking() || matches!(ended, Some(Ok(()))), "the host panicked");
     }

@@ -125,8 +125,8 @@ fn replay_fails_if_a_recorded_input_is_removed() {
     }
 }
 
-/// Returns whether a step must occur with every driver. `letter` decides this for messages.
-fn matters<L>(step: &Step<L>, letter: fn(&L) -> bool) -> bool {
+/// Returns whether a step must occur with every driver. `message` decides this for messages.
+fn matters<L>(step: &Step<L>, message: fn(&L) -> bool) -> bool {
     match step {
         Step::Tick(..)
         | Step::Input(_, Input::Sent { .. } | Input::Wall(_))
@@ -135,15 +135,15 @@ fn matters<L>(step: &Step<L>, letter: fn(&L) -> bool) -> bool {
         Step::Wrote(_, bytes) => bytes.starts_with(b"HTTP/1.1 "),
         Step::Input(_, Input::Received { bytes, .. }) => bytes.starts_with(b"HTTP/1.1 "),
         Step::Input(_, Input::Letter(said))
-        | Step::Polled(Some(Action::Letter { letter: said, .. })) => letter(said),
+        | Step::Polled(Some(Action::Letter { letter: said, .. })) => message(said),
         Step::Input(..) | Step::Polled(Some(_)) => true,
     }
 }
 
 /// Returns whether a message must occur with every driver. Flow-control credit is excluded, because
 /// it depends on how reads are split.
-fn said_by_a_call(letter: &Letter) -> bool {
-    let (Letter::Ask { word: event, .. } | Letter::Answer { word: event, .. }) = letter else {
+fn said_by_a_call(message: &Letter) -> bool {
+    let (Letter::Ask { word: event, .. } | Letter::Answer { word: event, .. }) = message else {
         return true;
     };
     !matches!(event, StreamEvent::Credit(_))

@@ -18,8 +18,8 @@ fn drain(node: &mut ControlPlane) -> Vec<Action<Message>> {
     std::iter::from_fn(|| node.poll()).collect()
 }
 
-fn tell(node: &mut ControlPlane, letter: Message) -> Vec<Action<Message>> {
-    node.handle(Instant::ZERO, Input::Letter(letter));
+fn tell(node: &mut ControlPlane, message: Message) -> Vec<Action<Message>> {
+    node.handle(Instant::ZERO, Input::Letter(message));
     drain(node)
 }
 

@@ -19,8 +19,8 @@ fn pause(rig: &mut Rig) -> Instant {
 }
 
 fn overload(rig: &mut Rig, worker: usize, since: Instant) {
-    let letter = rig.workers[worker].notice(Notice::Overloaded { since }).unwrap();
-    rig.input(worker, Input::Letter(letter));
+    let message = rig.workers[worker].notice(Notice::Overloaded { since }).unwrap();
+    rig.input(worker, Input::Letter(message));
 }
 
 /// Completes the requests, and counts the responses that close their connection.

@@ -46,9 +46,10 @@ pub(crate) fn settings(tokens: &[Port]) -> Settings {
 /// Passes an input to a node, and returns the messages that the node sends.
 fn feed(node: &mut ControlPlane, input: Input<Message>) -> Vec<Message> {
     node.handle(Instant::ZERO, input);
-    let letter =
-        |action| if let Action::Letter { letter, .. } = action { Some(letter) } else { None };
-    std::iter::from_fn(|| node.poll()).filter_map(letter).collect()
+    let message = |action| {
+        if let Action::Letter { letter: message, .. } = action { Some(message) } else { None }
+    };
+    std::iter::from_fn(|| node.poll()).filter_map(message).collect()
 }
 
 fn changes(messages: &[Message]) -> Vec<Change> {
@@ -124,8 +125,8 @@ fn compat_node_sends_the_full_revocation_list_and_confirms_without_worker_acks()
             }
             seen.push(format!("{action:?}"));
         }
-        for letter in ["letter: Revocations", "letter: Revoked", "letter: Reported"] {
-            assert!(seen.iter().any(|action| action.contains(letter)), "{letter}: {seen:?}");
+        for message in ["letter: Revocations", "letter: Revoked", "letter: Reported"] {
+            assert!(seen.iter().any(|action| action.contains(message)), "{message}: {seen:?}");
         }
     }
 }

@@ -81,11 +81,11 @@ fn serves(c: &mut Cluster, agent: usize) {
 fn end_waits(c: &mut Cluster) -> Vec<Failure> {
     let mut failures = Vec::new();
     c.nodes[0].deaf.clear();
-    for letter in std::mem::take(&mut c.nodes[0].unheard) {
-        if let Message::Node(ToNode::FindUpstream(call)) = &letter {
+    for message in std::mem::take(&mut c.nodes[0].unheard) {
+        if let Message::Node(ToNode::FindUpstream(call)) = &message {
             failures.extend(call.tried.map(|tried| tried.failure));
         }
-        c.nodes[0].write_to(Address::Node, letter);
+        c.nodes[0].write_to(Address::Node, message);
     }
     c.settle();
     failures

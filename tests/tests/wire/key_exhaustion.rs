@@ -13,7 +13,7 @@ use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Limits, Seed};
 use pico_io::transport::stream::{DialProfile, TransportFactory};
 use pico_shell::tls::{Profile, TlsPort};
-use pico_shell::{Clock, Driver, LogSink, Platform, Post, Wiring, listen};
+use pico_shell::{Clock, Driver, LogSink, Mailboxes, Platform, Wiring, listen};
 use pico_sim::e2e::{Client, Head, PATIENCE, Service};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -88,7 +88,7 @@ impl Rig {
         let (began, seed) = (clock.now(), Seed::from_u64(1));
         let settings = Settings { node_id: "n1".into(), ..Settings::default() };
         let settings = Arc::new(Settings { drain_delay: Duration::ZERO, ..settings });
-        let (nodes, agents) = (Post::new(1), Post::new(1));
+        let (nodes, agents) = (Mailboxes::new(1), Mailboxes::new(1));
         let me = Address::Worker(WorkerId(0));
         let quiet: LogSink = Arc::new(|_| ());
 
@@ -192,7 +192,7 @@ impl Drop for Rig {
 fn run<P: Platform, H: Host + Send + 'static>(
     machine: H,
     clock: Clock,
-    post: &Post<H::Letter>,
+    mailboxes: &Mailboxes<H::Letter>,
     me: Address,
     ports: Vec<(Port, TcpListener)>,
     transports: TransportFactory,
@@ -201,9 +201,16 @@ fn run<P: Platform, H: Host + Send + 'static>(
 where
     H::Letter: Send,
 {
-    let (post, log_sink) = (post.clone(), Arc::clone(log_sink));
-    let wiring =
-        Wiring { clock, post, me, ports, datagrams: None, wires: transports, notes: log_sink };
+    let (mailboxes, log_sink) = (mailboxes.clone(), Arc::clone(log_sink));
+    let wiring = Wiring {
+        clock,
+        post: mailboxes,
+        me,
+        ports,
+        datagrams: None,
+        wires: transports,
+        notes: log_sink,
+    };
     spawn(move || {
         P::block_on(async { Driver::<P, _>::new(machine, wiring).unwrap().await }).unwrap();
     })

@@ -2,7 +2,7 @@
 
 use super::keys::without_bom;
 use super::source::{Location, Remote, Source};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::http_client::{Client, Request, Url};
 use crate::log;
 use crate::parse::secret::read_secret_line;
@@ -18,17 +18,17 @@ use std::sync::Arc;
 pub(crate) type Fetch = Arc<dyn Fn(&Arc<Source>) + Send + Sync>;
 
 /// Returns a [`Fetch`] that runs in the background and notifies the verifier when it finishes.
-pub(crate) fn fetcher<P: Platform>(post: Post<Message>) -> Fetch {
+pub(crate) fn fetcher<P: Platform>(mailboxes: Mailboxes<Message>) -> Fetch {
     Arc::new(move |source| {
         let Location::Url(remote) = source.at.clone() else { return };
-        let (unfetched, source, post) = (source, Arc::clone(source), post.clone());
+        let (unfetched, source, mailboxes) = (source, Arc::clone(source), mailboxes.clone());
         let fetch = move || {
             if let Err(why) = keys(Client::new::<P>(), &remote).and_then(|text| source.take(text)) {
                 log::keys_unavailable(&remote.url, &why);
                 log::flush();
             }
             source.finish_fetch();
-            post.to_verifier(ToVerifier::VerifyAgain);
+            mailboxes.to_verifier(ToVerifier::VerifyAgain);
         };
         // If the thread cannot be spawned, mark the fetch as finished so that it can be retried
         // later.

@@ -27,7 +27,7 @@ pub use verifier::Timer;
 
 pub use crate::compat::verifier::Verifier;
 
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::parse::cluster_keys::parse_key_file;
 use crate::parse::text::read_reloadable;
@@ -188,10 +188,10 @@ pub fn explain<P: Platform>(
 
 /// Reloads the files of all ports and notifies the verifier of changes. Returns the number of
 /// invalid files.
-pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], post: &Post<Message>) -> u64 {
+pub(crate) fn reload_if_changed(ports: &[Arc<AuthPort>], mailboxes: &Mailboxes<Message>) -> u64 {
     if ports.iter().fold(false, |any, port| port.reload() | any) {
-        post.to_verifier(ToVerifier::VerifyAgain);
-        ports.iter().flat_map(|port| port.digests()).for_each(|digest| post.to_node(digest));
+        mailboxes.to_verifier(ToVerifier::VerifyAgain);
+        ports.iter().flat_map(|port| port.digests()).for_each(|digest| mailboxes.to_node(digest));
     }
     ports.iter().map(|port| port.unusable()).sum()
 }

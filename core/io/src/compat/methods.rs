@@ -1,5 +1,6 @@
 //! The former names of renamed methods.
 
+use crate::driver::mail::Mailboxes;
 use crate::sys::clock::Clock;
 use crate::transport::stream::{Channel, DialProfile, PendingHandshakes, TransportFactory};
 use crate::transport::tls::TlsPort;
@@ -56,5 +57,13 @@ impl TransportFactory {
     #[must_use]
     pub fn dialling(self, profiles: Arc<[DialProfile]>) -> Self {
         self.with_dial_profiles(profiles)
+    }
+}
+
+impl<L> Mailboxes<L> {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `abort`")]
+    pub fn cut(&self) {
+        self.abort();
     }
 }

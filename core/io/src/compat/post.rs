@@ -1,6 +1,6 @@
 //! A running node's mailboxes, with the released message type.
 
-use crate::driver::mail::{Forward, Post};
+use crate::driver::mail::{Forward, Mailboxes};
 use crate::run::server::Plan;
 use pico_core::host::Address;
 use pico_core::internal::server::ToNode;
@@ -10,12 +10,12 @@ use pico_core::server::Letter;
 impl Plan {
     /// Returns the node's mailboxes. To request a graceful shutdown, prefer [`Self::drain`].
     #[doc(alias = "mailbox")]
-    pub fn post(&self) -> Post<Letter> {
-        Post::forwarding(self.mailboxes())
+    pub fn post(&self) -> Mailboxes<Letter> {
+        Mailboxes::forwarding(self.mailboxes())
     }
 }
 
-impl Forward<Letter> for Post<Message> {
+impl Forward<Letter> for Mailboxes<Message> {
     fn send(&self, to: Address, letter: Letter) {
         if let (Address::Worker(_), Letter::Endpoints(rules)) = (to, &letter) {
             // The control plane owns the rules, and would otherwise replace them with its own.
@@ -25,7 +25,7 @@ impl Forward<Letter> for Post<Message> {
         }
     }
 
-    fn cut(&self) {
-        Self::cut(self);
+    fn abort(&self) {
+        Self::abort(self);
     }
 }

@@ -24,8 +24,7 @@ use std::task::Waker;
 /// A mailbox accepts every message until its owner has stopped. It needs no capacity limit, because
 /// flow-control credit bounds the messages that state machines send each other.
 #[derive(Debug)]
-#[doc(alias("mailbox", "mailboxes"))]
-pub struct Post<L> {
+pub struct Mailboxes<L> {
     mailboxes: Arc<Vec<Mailbox<L>>>,
     balancer: Option<Arc<Mutex<ConnectionBalancer>>>,
     /// If set, receives the messages from [`Self::send`] instead of `mailboxes`.
@@ -48,9 +47,9 @@ impl<L> Debug for Callback<L> {
 /// A destination for messages that has a different message type.
 pub(crate) trait Forward<L>: Debug + Send + Sync + RefUnwindSafe {
     /// Converts and delivers a message.
-    fn send(&self, to: Address, letter: L);
+    fn send(&self, to: Address, message: L);
     /// Aborts all state machines.
-    fn cut(&self);
+    fn abort(&self);
 }
 
 #[derive(Debug)]
@@ -62,7 +61,7 @@ pub(crate) struct Mailbox<L> {
 
 #[derive(Debug)]
 struct State<L> {
-    letters: Vec<L>,
+    messages: Vec<L>,
     /// The UDP ports that the mailbox's driver has yet to serve.
     udp_ports: Vec<UdpPort>,
     closed: bool,
@@ -71,7 +70,7 @@ struct State<L> {
     aborted: bool,
 }
 
-impl<L> Post<L> {
+impl<L> Mailboxes<L> {
     /// Creates mailboxes for a node, its token verifier and `workers` workers.
     pub fn new(workers: u16) -> Self {
         let mailboxes = FIRST_WORKER + usize::from(workers);
@@ -151,36 +150,36 @@ impl<L> Post<L> {
     }
 
     /// Delivers one message to the mailbox at `to`.
-    pub fn send(&self, to: Address, letter: L) {
+    pub fn send(&self, to: Address, message: L) {
         match &self.forward {
-            Some(forward) => forward.send(to, letter),
-            None => self.deliver(mailbox_index(to), &mut vec![letter]),
+            Some(forward) => forward.send(to, message),
+            None => self.deliver(mailbox_index(to), &mut vec![message]),
         }
     }
 
     /// Delivers a copy of the message to every worker.
     #[doc(hidden)]
-    pub fn send_to_workers(&self, letter: L)
+    pub fn send_to_workers(&self, message: L)
     where
         L: Clone,
     {
-        (FIRST_WORKER..self.len()).for_each(|index| self.deliver(index, &mut vec![letter.clone()]));
+        (FIRST_WORKER..self.len())
+            .for_each(|index| self.deliver(index, &mut vec![message.clone()]));
     }
 
-    /// Moves all of `letters` to the mailbox at the given index, leaving the vector empty.
-    pub(crate) fn deliver(&self, index: usize, letters: &mut Vec<L>) {
+    /// Moves all of `messages` to the mailbox at the given index, leaving the vector empty.
+    pub(crate) fn deliver(&self, index: usize, messages: &mut Vec<L>) {
         match (self.mailboxes.get(index), &self.dispatch) {
-            (_, Some(dispatch)) if index == DISPATCH => letters.drain(..).for_each(&*dispatch.0.0),
-            (Some(mailbox), _) if index != DISPATCH => mailbox.deliver(letters),
-            _ => letters.clear(),
+            (_, Some(dispatch)) if index == DISPATCH => messages.drain(..).for_each(&*dispatch.0.0),
+            (Some(mailbox), _) if index != DISPATCH => mailbox.deliver(messages),
+            _ => messages.clear(),
         }
     }
 
     /// Aborts all state machines immediately. Their sockets close as if the process had been
     /// killed, and buffered output is discarded.
-    #[doc(alias = "abort")]
-    pub fn cut(&self) {
-        self.forward.iter().for_each(|forward| forward.cut());
+    pub fn abort(&self) {
+        self.forward.iter().for_each(|forward| forward.abort());
         for mailbox in self.mailboxes.iter() {
             lock(&mailbox.state).aborted = true;
             mailbox.waker.wake_by_ref();
@@ -198,7 +197,7 @@ impl<L> Post<L> {
     }
 }
 
-impl Post<Message> {
+impl Mailboxes<Message> {
     pub(crate) fn to_node(&self, message: ToNode) {
         self.send(Address::Node, Message::Node(message));
     }
@@ -212,7 +211,7 @@ impl Post<Message> {
     }
 }
 
-impl<L> Clone for Post<L> {
+impl<L> Clone for Mailboxes<L> {
     fn clone(&self) -> Self {
         let (balancer, forward) = (self.balancer.clone(), self.forward.clone());
         Self {
@@ -239,7 +238,7 @@ impl<L> Mailbox<L> {
         let ready = Arc::<Ready>::default();
         let waker = ready.waker(Token::Mail);
         let state = Mutex::new(State {
-            letters: Vec::new(),
+            messages: Vec::new(),
             udp_ports: Vec::new(),
             closed: false,
             aborted: false,
@@ -251,7 +250,7 @@ impl<L> Mailbox<L> {
     /// the mailbox's driver must stop immediately.
     pub(crate) fn take_messages(&self, spare: &mut Vec<L>) -> bool {
         let mut state = lock(&self.state);
-        mem::swap(&mut state.letters, spare);
+        mem::swap(&mut state.messages, spare);
         !state.aborted
     }
 
@@ -259,22 +258,22 @@ impl<L> Mailbox<L> {
     pub(crate) fn close(&self) {
         let mut state = lock(&self.state);
         state.closed = true;
-        let letters = mem::take(&mut state.letters);
+        let messages = mem::take(&mut state.messages);
         drop(state);
-        drop(letters);
+        drop(messages);
     }
 
-    fn deliver(&self, letters: &mut Vec<L>) {
+    fn deliver(&self, messages: &mut Vec<L>) {
         let mut state = lock(&self.state);
         if state.closed {
             drop(state);
-            return letters.clear();
+            return messages.clear();
         }
-        let first = state.letters.is_empty();
+        let first = state.messages.is_empty();
         if first {
-            mem::swap(&mut state.letters, letters);
+            mem::swap(&mut state.messages, messages);
         } else {
-            state.letters.append(letters);
+            state.messages.append(messages);
         }
         drop(state);
         if first {

@@ -34,7 +34,7 @@ use crate::sys::platform::{Platform, Timer as _};
 use crate::transport::stream::TransportFactory;
 use acceptor::Acceptor;
 use datagrams::Datagrams;
-use mail::Post;
+use mail::Mailboxes;
 use pico_core::host::{Address, Host, Port};
 use pico_core::log_event::LogEvent;
 use pico_core::{Instant, settle};
@@ -53,7 +53,7 @@ pub struct Wiring<L> {
     /// The clock shared by all state machines of the process.
     pub clock: Clock,
     /// The mailboxes of all state machines of the process.
-    pub post: Post<L>,
+    pub post: Mailboxes<L>,
     /// The address of this state machine's own mailbox.
     pub me: Address,
     /// Bound, non-blocking listening sockets, each with the port that it serves.
@@ -72,12 +72,12 @@ pub type LogSink = Arc<dyn Fn(LogEvent) + Send + Sync>;
 impl<L> Wiring<L> {
     /// Creates a configuration without listeners or encryption that discards all events.
     #[doc(hidden)]
-    pub fn plain(clock: Clock, post: &Post<L>, me: Address) -> Self {
-        let (post, log_sink, transports) =
-            (post.clone(), Arc::new(|_| ()), TransportFactory::plain());
+    pub fn plain(clock: Clock, mailboxes: &Mailboxes<L>, me: Address) -> Self {
+        let (mailboxes, log_sink, transports) =
+            (mailboxes.clone(), Arc::new(|_| ()), TransportFactory::plain());
         Self {
             clock,
-            post,
+            post: mailboxes,
             me,
             ports: Vec::new(),
             datagrams: None,
@@ -108,9 +108,16 @@ impl<P: Platform, H: Host> Driver<P, H> {
     /// Creates a driver for `host`. Call this inside [`Platform::block_on`], on the thread that
     /// will poll the driver.
     pub fn new(host: H, wiring: Wiring<H::Letter>) -> io::Result<Self> {
-        let Wiring { clock, post, me, ports, datagrams, wires: transports, notes: log_sink } =
-            wiring;
-        let ready = match post.mailbox(me) {
+        let Wiring {
+            clock,
+            post: mailboxes,
+            me,
+            ports,
+            datagrams,
+            wires: transports,
+            notes: log_sink,
+        } = wiring;
+        let ready = match mailboxes.mailbox(me) {
             Some(mailbox) => Arc::clone(&mailbox.ready),
             None => {
                 return Err(io::Error::other(
@@ -124,8 +131,10 @@ impl<P: Platform, H: Host> Driver<P, H> {
         }
         let datagrams = datagrams.map(|bound| Datagrams::open(bound, &ready)).transpose()?;
         let alarm = DeadlineTimer::new(ready.waker(Token::Alarm));
-        let udp_ports = post.mailbox(me).map(mail::Mailbox::take_udp_ports).unwrap_or_default();
-        let mut sockets = Sockets::new(ready, post, me, acceptors, datagrams, transports, log_sink);
+        let udp_ports =
+            mailboxes.mailbox(me).map(mail::Mailbox::take_udp_ports).unwrap_or_default();
+        let mut sockets =
+            Sockets::new(ready, mailboxes, me, acceptors, datagrams, transports, log_sink);
         udp_ports.into_iter().try_for_each(|port| sockets.udp.ports.open(port))?;
         Ok(Self { host, sockets, alarm, clock, sources: Vec::new() })
     }
@@ -162,7 +171,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
         self.sockets.begin(now, &self.host);
         let deadline = settle(&mut self.host, now, &mut self.sockets);
         while let Some(event) = self.host.poll_event() {
-            self.sockets.messages.post.report(event);
+            self.sockets.messages.mailboxes.report(event);
         }
         while let Some(change) = self.host.poll_port_change() {
             self.sockets.change_port(&self.host, change);

@@ -1,6 +1,6 @@
 //! Process-level facilities: driver threads, shutdown signals, randomness and OS limits.
 
-use super::mail::Post;
+use super::mail::Mailboxes;
 use super::ready::ChildWaker;
 use super::{Driver, Wiring};
 use crate::log;
@@ -101,7 +101,7 @@ fn join_thread<T>(thread: JoinHandle<io::Result<T>>) -> io::Result<T> {
 
 /// A standalone state machine that runs on its own thread and whose events are discarded.
 pub struct MachineThread<L> {
-    post: Post<L>,
+    mailboxes: Mailboxes<L>,
     threads: Threads<()>,
 }
 
@@ -114,15 +114,16 @@ impl<L: Send + 'static> MachineThread<L> {
         transports: TransportFactory,
         make: impl FnOnce(Instant) -> H + Send + 'static,
     ) -> io::Result<Self> {
-        let (clock, post, mut threads) = (Clock::start(), Post::new(1), Threads::default());
-        let wiring = Wiring { ports, wires: transports, ..Wiring::plain(clock, &post, ME) };
+        let (clock, mailboxes, mut threads) =
+            (Clock::start(), Mailboxes::new(1), Threads::default());
+        let wiring = Wiring { ports, wires: transports, ..Wiring::plain(clock, &mailboxes, ME) };
         threads.spawn::<P, _>(name, wiring, move || make(clock.now()), |_| ())?;
-        Ok(Self { post, threads })
+        Ok(Self { mailboxes, threads })
     }
 
     /// Sends a message to the state machine.
-    pub fn send(&self, letter: L) {
-        self.post.send(ME, letter);
+    pub fn send(&self, message: L) {
+        self.mailboxes.send(ME, message);
     }
 
     /// Waits for the state machine's thread to exit.

@@ -17,7 +17,7 @@ use super::datagrams::Datagrams;
 use super::delayed_resets::DelayedResets;
 use super::departures::Departures;
 use super::in_process::DriverEnd;
-use super::mail::Post;
+use super::mail::Mailboxes;
 use super::names::Resolver;
 use super::network_watch::NetworkWatch;
 use super::read_buffer::ReadBuffer;
@@ -80,14 +80,14 @@ pub(crate) struct Sockets<P: Platform, L> {
 impl<P: Platform, L> Sockets<P, L> {
     pub(crate) fn new(
         ready: Arc<Ready>,
-        post: Post<L>,
+        mailboxes: Mailboxes<L>,
         me: Address,
         acceptors: Vec<Acceptor<P>>,
         datagrams: Option<Datagrams<P>>,
         transports: TransportFactory,
         log_sink: LogSink,
     ) -> Self {
-        let listeners = Listeners::new(acceptors, post.balancer(me));
+        let listeners = Listeners::new(acceptors, mailboxes.balancer(me));
         let mut scheduler = Scheduler::new(BURST);
         listeners.wake_all(&mut scheduler);
         scheduler.wake(Token::Mail);
@@ -97,7 +97,7 @@ impl<P: Platform, L> Sockets<P, L> {
             ready,
             scheduler,
             done: false,
-            messages: Messages::new(post, me),
+            messages: Messages::new(mailboxes, me),
             listeners,
             public_ports: PublicPorts::new(),
             datagrams,
@@ -146,14 +146,14 @@ impl<P: Platform, L> Sockets<P, L> {
         }
         if self.network.deadline().is_some_and(|due| due <= now)
             && self.network.poll(now)
-            && let Some(letter) = host.notice(Notice::NetworkChanged)
+            && let Some(message) = host.notice(Notice::NetworkChanged)
         {
-            self.scheduler.push(Input::Letter(letter));
+            self.scheduler.push(Input::Letter(message));
         }
         if let Some(since) = self.listeners.begin(now, &mut self.scheduler)
-            && let Some(letter) = host.notice(Notice::Overloaded { since })
+            && let Some(message) = host.notice(Notice::Overloaded { since })
         {
-            self.scheduler.push(Input::Letter(letter));
+            self.scheduler.push(Input::Letter(message));
         }
         if self.receive_after.take_if(|until| *until <= now).is_some() {
             self.scheduler.wake(Token::Datagram);
@@ -316,8 +316,8 @@ impl<P: Platform, L> Sockets<P, L> {
     #[cold]
     fn notify_handshake_failure(&mut self, host: &impl Host<Letter = L>, conn: ConnId) {
         let notice = self.connections.get_mut(conn).and_then(|it| it.channel.handshake_failure());
-        if let Some(letter) = notice.and_then(|notice| host.notice(notice)) {
-            self.scheduler.push(Input::Letter(letter));
+        if let Some(message) = notice.and_then(|notice| host.notice(notice)) {
+            self.scheduler.push(Input::Letter(message));
         }
     }
 
@@ -433,7 +433,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
                 return Ok(Input::Resolved { ask, result });
             }
             Token::Mail => match self.messages.receive() {
-                Ok(letter) => return letter.map(Input::Letter).ok_or(Stop::Pending),
+                Ok(message) => return message.map(Input::Letter).ok_or(Stop::Pending),
                 Err(Aborted) => self.done = true,
             },
             Token::Listen => self.listeners.wake_all(&mut self.scheduler),
@@ -477,7 +477,7 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
                 }
                 let (socket, transport) = match InProcess::index_of(transport) {
                     Some(index) => {
-                        (Socket::Pipe(self.messages.post.dial(index, to)), Transport::Plain)
+                        (Socket::Pipe(self.messages.mailboxes.dial(index, to)), Transport::Plain)
                     }
                     None if let Some(path) = options.unix_path => (
                         Socket::Dialing(Box::pin(unix_socket::connect::<P>(path.into()))),
@@ -526,7 +526,7 @@ impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
                     datagrams.send(to, &bytes);
                 }
             }
-            Action::Letter { to, letter } => self.messages.send(to, letter),
+            Action::Letter { to, letter: message } => self.messages.send(to, message),
             Action::Note(event) => (self.log_sink)(event),
             Action::Done => self.done = true,
         }

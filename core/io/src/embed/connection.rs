@@ -2,7 +2,7 @@
 
 use crate::config::{FORWARD_KEYS, Forward, Refusal};
 use crate::driver::in_process::DriverEnd;
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::driver::{Driver, Wiring, process};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
@@ -49,11 +49,12 @@ impl LazyConfig {
     }
 }
 
-/// Creates the driver of a forwarder to `endpoint`, whose mailbox in `post` has the index `me`.
+/// Creates the driver of a forwarder to `endpoint`, whose mailbox in `mailboxes` has the index
+/// `me`.
 pub fn forwarder<P: Platform>(
     config: &Forward,
     endpoint: &EndpointId,
-    (post, me): (&Post<Message>, u16),
+    (mailboxes, me): (&Mailboxes<Message>, u16),
     listeners: Vec<std::net::TcpListener>,
 ) -> io::Result<Driver<P, Forwarder>> {
     let limits = Arc::new(config.limits.clone());
@@ -64,7 +65,7 @@ pub fn forwarder<P: Platform>(
     let me = Address::Worker(WorkerId(me));
     Driver::new(
         machine,
-        Wiring { ports, wires: transports, ..Wiring::plain(Clock::start(), post, me) },
+        Wiring { ports, wires: transports, ..Wiring::plain(Clock::start(), mailboxes, me) },
     )
 }
 

@@ -7,7 +7,7 @@ use super::worker::{Inbox, Input};
 use super::{Error, ErrorKind};
 use crate::config::Agent;
 use crate::driver::in_process::{self, Stream};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::driver::process::Task;
 use crate::log;
 use crate::run::agent::Plan;
@@ -69,9 +69,9 @@ pub(super) struct Opening {
 
 /// The mailbox of a job's state machine.
 enum Running {
-    Tunnel(Post<agent::Message>),
+    Tunnel(Mailboxes<agent::Message>),
     /// A connection, with its stream until the service has accepted it.
-    Connection(Post<forward::Message>, Option<Stream>),
+    Connection(Mailboxes<forward::Message>, Option<Stream>),
 }
 
 impl Job {
@@ -127,11 +127,11 @@ impl Job {
             Some(Work::Connection(lazy, endpoint)) => {
                 let mut config = lazy.load()?;
                 config.token = token;
-                let (post, (end, stream)) = (Post::new(1), in_process::pair(NO_ADDRESS));
+                let (mailboxes, (end, stream)) = (Mailboxes::new(1), in_process::pair(NO_ADDRESS));
                 let driver =
-                    connection::forwarder::<P>(&config, &endpoint, (&post, 0), Vec::new())?;
+                    connection::forwarder::<P>(&config, &endpoint, (&mailboxes, 0), Vec::new())?;
                 let (server, name) = (config.server_name(), self.endpoint.clone());
-                self.running = Some(Running::Connection(post, Some(stream)));
+                self.running = Some(Running::Connection(mailboxes, Some(stream)));
                 self.work = Some(Work::Connection(lazy, endpoint));
                 Ok(Some(Box::pin(async move {
                     let on_report = |report: &forward::Report| {
@@ -153,9 +153,11 @@ impl Job {
     pub(super) fn set_token(&self, token: &str) {
         let token = BearerToken(token.to_owned());
         match &self.running {
-            Some(Running::Tunnel(post)) => post.send_to_workers(agent::Message::Token(token)),
-            Some(Running::Connection(post, _)) => {
-                post.send_to_workers(forward::Message::Token(token));
+            Some(Running::Tunnel(mailboxes)) => {
+                mailboxes.send_to_workers(agent::Message::Token(token))
+            }
+            Some(Running::Connection(mailboxes, _)) => {
+                mailboxes.send_to_workers(forward::Message::Token(token));
             }
             None => {}
         }
@@ -165,8 +167,10 @@ impl Job {
     pub(super) fn drain(&mut self) {
         self.draining = true;
         match &self.running {
-            Some(Running::Tunnel(post)) => post.send_to_workers(agent::Message::Drain),
-            Some(Running::Connection(post, _)) => post.send_to_workers(forward::Message::Drain),
+            Some(Running::Tunnel(mailboxes)) => mailboxes.send_to_workers(agent::Message::Drain),
+            Some(Running::Connection(mailboxes, _)) => {
+                mailboxes.send_to_workers(forward::Message::Drain)
+            }
             None => {}
         }
     }

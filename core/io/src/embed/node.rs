@@ -3,7 +3,7 @@
 use super::watch::Watch;
 use super::{Error, ErrorKind};
 use crate::config::{SERVER_KEYS, Server};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::driver::{LogSink, process};
 use crate::embed::load_balancer::{Backend, Balancer, Directory};
 use crate::log;
@@ -30,7 +30,7 @@ pub struct Node {
     pub addresses: [SocketAddr; 4],
     /// Whether the proxy port uses TLS.
     pub is_tls: bool,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
     status: Arc<Watch<Status>>,
     thread: Option<JoinHandle<()>>,
 }
@@ -86,7 +86,7 @@ impl Node {
         let plan = Plan::bind(server, log_sink)?.with_events(|event| log::node_event(&event));
         plan.log_ports()?;
         let [proxy, upstream, admin, gossip] = plan.ports().map(|(_, port)| port.local_addr());
-        let (addresses, post) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());
+        let (addresses, mailboxes) = ([proxy?, upstream?, admin?, gossip?], plan.mailboxes());
         let exit = Exit(Arc::clone(&status), Err(panicked()));
         let thread = spawn("pico-node", move || {
             let mut exit = exit;
@@ -94,7 +94,7 @@ impl Node {
                 fatal.get().map_or(Ok(()), |why| Err(Error::new(ErrorKind::Config, why)))
             });
         })?;
-        Ok(Self { addresses, is_tls, post, status, thread: Some(thread) })
+        Ok(Self { addresses, is_tls, mailboxes, status, thread: Some(thread) })
     }
 
     /// Waits until the node has joined its cluster, or has stopped waiting for it.
@@ -109,7 +109,7 @@ impl Node {
 
     /// Starts a graceful shutdown.
     pub fn drain(&self) {
-        self.post.to_node(ToNode::Drain);
+        self.mailboxes.to_node(ToNode::Drain);
     }
 
     /// Waits until the node has stopped.
@@ -119,7 +119,7 @@ impl Node {
 
     /// Stops the node as a crash would, and blocks until its sockets are closed.
     pub fn kill(&mut self) {
-        self.post.cut();
+        self.mailboxes.abort();
         _ = self.thread.take().map(JoinHandle::join);
     }
 }

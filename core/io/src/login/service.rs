@@ -4,7 +4,7 @@ use super::metadata::Metadata;
 use super::pool::Pool;
 use super::requests::{Error, Requests};
 use super::{Provider, TIMEOUT};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::http_client::Client;
 use crate::log;
 use crate::sys::clock::Clock;
@@ -30,7 +30,7 @@ struct Shared {
     provider: Arc<Provider>,
     /// The result of the last successful discovery.
     metadata: Mutex<Option<Arc<Metadata>>>,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
     new_client: fn() -> Client,
 }
 
@@ -38,10 +38,10 @@ impl Service {
     /// Starts discovery in the background.
     pub(crate) fn start<P: Platform>(
         provider: Arc<Provider>,
-        post: Post<Message>,
+        mailboxes: Mailboxes<Message>,
     ) -> io::Result<Arc<Self>> {
         let (metadata, new_client) = (Mutex::default(), Client::new::<P>);
-        let shared = Arc::new(Shared { provider, metadata, post, new_client });
+        let shared = Arc::new(Shared { provider, metadata, mailboxes, new_client });
         let (discovering, (running, stopped)) = (Arc::clone(&shared), channel());
         spawn("pico-discovery", move || discovering.discover_until(&stopped))?;
         Ok(Arc::new(Self { shared, pool: Pool::default(), _discovery: running }))
@@ -53,7 +53,7 @@ impl Service {
         let (deadline, worker, id) = (clock.now() + TIMEOUT, redemption.worker, redemption.id);
         let reply = move |shared: &Shared, result: Result<Identity, Error>| {
             let result = result.map_err(|error| report(&error));
-            shared.post.to_worker(worker, ToWorker::CodeRedeemed(id, Box::new(result)));
+            shared.mailboxes.to_worker(worker, ToWorker::CodeRedeemed(id, Box::new(result)));
         };
         let job = Box::new(move |client: &mut Client| {
             reply(&shared, shared.redeem(client, &redemption, deadline.since(clock.now())));
@@ -103,7 +103,8 @@ impl Shared {
         // The lock keeps an older secret or older metadata from being sent last.
         let mut metadata = lock(&self.metadata);
         *metadata = new.map(Arc::new).or_else(|| metadata.take());
-        self.post.to_node(ToNode::Login(Arc::new(self.provider.settings(metadata.as_deref()))));
+        self.mailboxes
+            .to_node(ToNode::Login(Arc::new(self.provider.settings(metadata.as_deref()))));
     }
 
     fn redeem(

@@ -7,7 +7,7 @@ use super::merged_sinks::merged_sinks;
 use super::watch::Watcher;
 use super::{Failure, agent_admin, dispatch, token_file, users_file};
 use crate::config::{Agent, Refusal};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::driver::process::{self, Threads};
 use crate::driver::{Driver, LogSink, Wiring, udp};
 use crate::sys::clock::Clock;
@@ -26,7 +26,7 @@ use std::sync::Arc;
 pub struct Plan {
     agent: Agent,
     clock: Clock,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
     log_sink: LogSink,
     seed: Seed,
     admin: Option<agent_admin::Bound>,
@@ -53,14 +53,14 @@ impl Plan {
     pub fn new(mut agent: Agent, log_sink: LogSink) -> Result<Self, Failure> {
         let folders = Folders::start(&mut agent)?;
         let (clock, seed) = (Clock::start(), process::seed()?);
-        let post = Post::new(agent.workers);
+        let mailboxes = Mailboxes::new(agent.workers);
         let admin = agent.admin.as_ref().map(agent_admin::Bound::new).transpose()?;
         let transports =
             TransportFactory::plain().with_dial_profiles(agent.profiles.clone().into());
         Ok(Self {
             agent,
             clock,
-            post,
+            mailboxes,
             log_sink,
             seed,
             admin,
@@ -75,7 +75,7 @@ impl Plan {
     /// block. Without a sink, events are discarded.
     #[must_use]
     pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
-        Self { post: self.post.with_events(sink), ..self }
+        Self { mailboxes: self.mailboxes.with_events(sink), ..self }
     }
 
     /// Makes the agent apply the changes of its configuration file.
@@ -94,8 +94,8 @@ impl Plan {
 
     /// Returns a function that starts a graceful shutdown of the running agent.
     pub fn drain(&self) -> impl Fn() + Send + 'static {
-        let post = self.post.clone();
-        move || post.send_to_workers(Message::Drain)
+        let mailboxes = self.mailboxes.clone();
+        move || mailboxes.send_to_workers(Message::Drain)
     }
 
     /// Returns the workers' clock.
@@ -106,8 +106,8 @@ impl Plan {
 
     /// Returns the workers' mailboxes.
     #[doc(hidden)]
-    pub fn mailboxes(&self) -> Post<Message> {
-        self.post.clone()
+    pub fn mailboxes(&self) -> Mailboxes<Message> {
+        self.mailboxes.clone()
     }
 
     /// Runs the agent until it stops. The first worker runs on this thread, and the others on their
@@ -128,12 +128,12 @@ impl Plan {
     ) -> Result<Ended, Failure> {
         self.require_udp_support::<P>()?;
         let drain = signals.then(|| self.drain());
-        let post = self.post.clone().with_services(&self.agent.in_process.dialers);
-        let mut workers = self.workers(post.clone())?.into_iter();
+        let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
+        let mut workers = self.workers(mailboxes.clone())?.into_iter();
         let count = u16::try_from(workers.len()).unwrap_or(u16::MAX);
         let exposed = Arc::new(Exposed::new(&self.agent, self.clock));
-        let _watchers = self.watch_files(post, count, signals, &exposed)?;
-        let serve = |admin: agent_admin::Bound| admin.run::<P>(self.clock, &self.post, count);
+        let _watchers = self.watch_files(mailboxes, count, signals, &exposed)?;
+        let serve = |admin: agent_admin::Bound| admin.run::<P>(self.clock, &self.mailboxes, count);
         let _admin = self.admin.take().map(serve).transpose()?;
         // The workers have their own copies of the settings. Free the original, which is large if
         // there are many endpoints.
@@ -167,9 +167,9 @@ impl Plan {
     /// Starts an agent with one worker, and returns the future that runs it. Call this inside
     /// [`Platform::block_on`]. The caller is responsible for new tokens.
     pub(crate) fn start<P: Platform>(self) -> Result<impl Future<Output = ()>, Failure> {
-        let users = users_file::watch(&self.agent.users, self.post.clone())?;
-        let post = self.post.clone().with_services(&self.agent.in_process.dialers);
-        let (machine, wiring) = self.workers(post)?.swap_remove(0);
+        let users = users_file::watch(&self.agent.users, self.mailboxes.clone())?;
+        let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
+        let (machine, wiring) = self.workers(mailboxes)?.swap_remove(0);
         let driver = Driver::<P, _>::new(machine, wiring)?;
         let exposed = Exposed::new(&self.agent, self.clock);
         Ok(async move {
@@ -202,17 +202,20 @@ impl Plan {
     #[cfg_attr(not(unix), expect(unused_variables, reason = "only Unix has SIGHUP"))]
     fn watch_files(
         &mut self,
-        post: Post<Message>,
+        mailboxes: Mailboxes<Message>,
         workers: u16,
         signals: bool,
         exposed: &Arc<Exposed>,
     ) -> io::Result<Vec<Watcher>> {
         let agent = &self.agent;
         let Some(reload) = self.reload.take() else {
-            let token = token_file::watch(agent, post.clone())?;
-            return Ok(token.into_iter().chain(users_file::watch(&agent.users, post)?).collect());
+            let token = token_file::watch(agent, mailboxes.clone())?;
+            return Ok(token
+                .into_iter()
+                .chain(users_file::watch(&agent.users, mailboxes)?)
+                .collect());
         };
-        let workers = (post, self.transports.clone(), workers);
+        let workers = (mailboxes, self.transports.clone(), workers);
         let folders = std::mem::take(&mut self.folders);
         let watcher = agent_reload::watch(reload, agent, Arc::clone(exposed), folders, workers)?;
         #[cfg(unix)]
@@ -225,7 +228,10 @@ impl Plan {
 
     /// Creates the workers and assigns listeners round-robin. Each listener belongs to one worker.
     /// Unless listeners can be added later, each worker has at least one listener.
-    fn workers(&self, post: Post<Message>) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
+    fn workers(
+        &self,
+        mailboxes: Mailboxes<Message>,
+    ) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
         let mut shared = self.agent.options();
         shared.instance = self.agent.instance.or(Some(self.seed.fork("instance").roll().long()));
         shared.authority.clone_from(&self.authority);
@@ -237,7 +243,7 @@ impl Plan {
         } else {
             workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         }
-        let post = dispatch::for_agent(post, self.clock, workers);
+        let mailboxes = dispatch::for_agent(mailboxes, self.clock, workers);
         let worker = |(me, log_sink): (u16, _)| {
             let mut options = shared.clone();
             options.worker = self.admin.is_some().then_some(WorkerId(me));
@@ -256,7 +262,7 @@ impl Plan {
                 Wiring {
                     wires: transports,
                     notes: log_sink,
-                    ..Wiring::plain(self.clock, &post, me)
+                    ..Wiring::plain(self.clock, &mailboxes, me)
                 },
             ))
         };

@@ -4,7 +4,7 @@ use super::server::bind;
 use crate::admin::metrics;
 use crate::config::{AdminAddress, Refusal};
 use crate::driver::Wiring;
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::driver::process::Threads;
 use crate::log;
 use crate::sys::clock::Clock;
@@ -26,7 +26,7 @@ pub(super) struct Bound {
 /// The thread of an admin port or an inspector, which serves requests until this value is dropped.
 pub struct Running {
     /// The mailbox of the thread's state machine.
-    pub post: Post<Message>,
+    pub mailboxes: Mailboxes<Message>,
     /// The address of the thread's state machine.
     pub address: Address,
     /// The thread.
@@ -41,11 +41,11 @@ impl Bound {
         Ok(Self { listener, hosts: is_loopback.then(|| name.iter().cloned().collect()) })
     }
 
-    /// Starts serving the status of the first `workers` workers of `post`.
+    /// Starts serving the status of the first `workers` workers of `mailboxes`.
     pub(super) fn run<P: Platform>(
         self,
         clock: Clock,
-        post: &Post<Message>,
+        mailboxes: &Mailboxes<Message>,
         workers: u16,
     ) -> io::Result<Running> {
         log::listening("admin", self.listener.local_addr()?, false);
@@ -54,16 +54,16 @@ impl Bound {
         let render = metrics::agent::write;
         let options = AdminOptions { workers, hosts: self.hosts, about, render };
         let ports = vec![(Port::Admin, self.listener)];
-        let wiring = Wiring { ports, ..Wiring::plain(clock, post, Address::Node) };
+        let wiring = Wiring { ports, ..Wiring::plain(clock, mailboxes, Address::Node) };
         let mut threads = Threads::default();
         threads.spawn::<P, _>("pico-admin", wiring, || AdminPort::new(options), |_| ())?;
-        Ok(Running { post: post.clone(), address: Address::Node, threads })
+        Ok(Running { mailboxes: mailboxes.clone(), address: Address::Node, threads })
     }
 }
 
 impl Drop for Running {
     fn drop(&mut self) {
-        self.post.send(self.address, Message::Drain);
+        self.mailboxes.send(self.address, Message::Drain);
         // The workers determine the agent's result, so ignore a failure of this thread.
         let _ = mem::take(&mut self.threads).join();
     }

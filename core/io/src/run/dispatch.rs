@@ -2,7 +2,7 @@
 
 use super::{acme, domain_lookup};
 use crate::auth::passwords::Hasher;
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::login;
 use crate::state::Storage;
 use crate::sys::clock::Clock;
@@ -26,12 +26,16 @@ pub(super) struct Recipients {
 }
 
 /// Returns the mailboxes for the state machines of a node.
-pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Post<Message> {
-    let (replies, answers) = (post.clone(), post.clone());
+pub(super) fn for_node(
+    mailboxes: Mailboxes<Message>,
+    clock: Clock,
+    to: Recipients,
+) -> Mailboxes<Message> {
+    let (replies, answers) = (mailboxes.clone(), mailboxes.clone());
     let hasher = Hasher::new(clock, move |result| {
         replies.send_to_workers(Message::Worker(ToWorker::PasswordChecked(result)));
     });
-    post.with_dispatch(move |message| {
+    mailboxes.with_dispatch(move |message| {
         let Message::Driver(message) = message else { return message.misaddressed() };
         match (message, &to) {
             (DriverRequest::Store(batch), Recipients { storage: Some(to), .. }) => to.write(batch),
@@ -61,18 +65,18 @@ pub(super) fn for_node(post: Post<Message>, clock: Clock, to: Recipients) -> Pos
 
 /// Returns the mailboxes for the workers of an agent.
 pub(super) fn for_agent(
-    post: Post<agent::Message>,
+    mailboxes: Mailboxes<agent::Message>,
     clock: Clock,
     workers: u16,
-) -> Post<agent::Message> {
-    let replies = post.clone();
+) -> Mailboxes<agent::Message> {
+    let replies = mailboxes.clone();
     let hasher = Hasher::new(clock, move |result| {
         // An agent with few listeners starts fewer workers than it has mailboxes.
         for worker in (0..workers).map(WorkerId) {
             replies.send(Address::Worker(worker), agent::Message::PasswordChecked(result));
         }
     });
-    post.with_dispatch(move |message| {
+    mailboxes.with_dispatch(move |message| {
         if let agent::Message::CheckPassword(check) = message {
             hasher.submit(*check);
         }

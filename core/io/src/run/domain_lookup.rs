@@ -1,7 +1,7 @@
 //! Queries the DNS records of a custom domain (`spec/domains.md`). Queries go only to the system's
 //! name servers, never to those of the domain.
 
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::driver::srv;
 use crate::sys::thread::spawn;
 use pico_core::host::Address;
@@ -14,9 +14,9 @@ use std::path::PathBuf;
 
 /// Runs a lookup on a new thread. The control plane limits the number of lookups, and its timeout
 /// covers a thread that cannot start.
-pub(super) fn start(lookup: DomainLookup, post: Post<Message>) {
+pub(super) fn start(lookup: DomainLookup, mailboxes: Mailboxes<Message>) {
     _ = spawn("pico-domain", move || {
-        post.send(Address::Node, Message::domain_looked_up(&lookup, look_up(&lookup)));
+        mailboxes.send(Address::Node, Message::domain_looked_up(&lookup, look_up(&lookup)));
     });
 }
 

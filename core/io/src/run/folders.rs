@@ -2,7 +2,7 @@
 
 use crate::config::Agent;
 use crate::driver::in_process::{self, Dialer};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::folder::{self, Site};
 use pico_core::agent::Message;
 use std::io;
@@ -27,8 +27,12 @@ impl Folders {
 
     /// Connects each folder of a reloaded configuration to its server, and starts those that are
     /// missing.
-    pub(super) fn reload(&mut self, agent: &mut Agent, post: &Post<Message>) -> io::Result<()> {
-        self.attach(agent, |dialer| post.add_service(dialer))
+    pub(super) fn reload(
+        &mut self,
+        agent: &mut Agent,
+        mailboxes: &Mailboxes<Message>,
+    ) -> io::Result<()> {
+        self.attach(agent, |dialer| mailboxes.add_service(dialer))
     }
 
     fn attach(

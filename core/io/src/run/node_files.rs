@@ -5,7 +5,7 @@ use super::invites::Invites;
 use super::watch::Watcher;
 use crate::auth;
 use crate::config::Server;
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::login::Service;
 use crate::sys::clock::Clock;
@@ -33,7 +33,7 @@ use std::time::Duration;
 pub(super) fn watch(
     server: &Server,
     transports: TransportFactory,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
     mut listed: Arc<Vec<Row>>,
     invites: Arc<Invites>,
     login: Option<Arc<Service>>,
@@ -42,11 +42,11 @@ pub(super) fn watch(
     let endpoints = server.endpoints.clone();
     let cluster_keys = server.cluster_keys.clone();
     let error_page = server.error_page.clone();
-    post.to_node(endpoints_digest(&server.node.endpoints.rules()));
-    post.to_node(cluster_keys_digest(&server.ring));
-    auth_ports.iter().flat_map(|port| port.digests()).for_each(|digest| post.to_node(digest));
+    mailboxes.to_node(endpoints_digest(&server.node.endpoints.rules()));
+    mailboxes.to_node(cluster_keys_digest(&server.ring));
+    auth_ports.iter().flat_map(|port| port.digests()).for_each(|digest| mailboxes.to_node(digest));
     let mut report_login = login_reporter(server);
-    report_login(&post);
+    report_login(&mailboxes);
     let has_files = endpoints.is_some() || cluster_keys.is_some() || error_page.is_some();
     if ports.is_empty() && auth_ports.is_empty() && login.is_none() && !has_files {
         return Ok(None);
@@ -62,20 +62,20 @@ pub(super) fn watch(
         let before = replace(&mut unusable, 0);
         for (port, monitor) in ports.iter().zip(&mut monitors) {
             unusable += u64::from(port.reload());
-            monitor.check(port, &post);
+            monitor.check(port, &mailboxes);
         }
         invites.reload();
         let rows = Arc::new(file_rows(&ports));
         if replace(&mut listed, Arc::clone(&rows)) != rows {
-            post.to_node(ToNode::Certificates(CertificateUpdate::Files(rows)));
+            mailboxes.to_node(ToNode::Certificates(CertificateUpdate::Files(rows)));
         }
         if let Some(file) = &cluster_keys {
             let (key, kept) = ("cluster.keys-file", "the previous keys remain in use");
             let apply = |keys: Ring| {
                 let count = keys.len();
                 transports.set_keys(&keys);
-                post.to_node(cluster_keys_digest(&keys));
-                post.send(Address::Node, Message::set_cluster_keys(keys));
+                mailboxes.to_node(cluster_keys_digest(&keys));
+                mailboxes.send(Address::Node, Message::set_cluster_keys(keys));
                 log::file_reloaded(key, Some(count));
             };
             unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
@@ -88,23 +88,23 @@ pub(super) fn watch(
                 if let Some(warning) = no_provider.take_if(|_| rules.uses_login()) {
                     log::suspicious_setting(&warning);
                 }
-                post.to_node(endpoints_digest(&rules));
-                post.send(Address::Node, Message::set_rules(rules));
+                mailboxes.to_node(endpoints_digest(&rules));
+                mailboxes.send(Address::Node, Message::set_rules(rules));
             });
         }
         if let Some(file) = &error_page {
             let (key, kept) = ("proxy.error-page", "the previous page remains in use");
             let apply = |page| {
-                post.to_node(ToNode::ErrorPage(page));
+                mailboxes.to_node(ToNode::ErrorPage(page));
                 log::file_reloaded(key, None);
             };
             unusable += u64::from(file.poll(apply, |why| log::file_unusable(key, kept, why)));
         }
         unusable += u64::from(login.as_ref().is_some_and(|login| login.reload_if_changed()));
-        report_login(&post);
-        unusable += auth::reload_if_changed(&auth_ports, &post);
+        report_login(&mailboxes);
+        unusable += auth::reload_if_changed(&auth_ports, &mailboxes);
         if unusable != before {
-            post.to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
+            mailboxes.to_worker(WorkerId(0), ToWorker::UnusableFiles(unusable));
         }
         // An invalid file is logged only after two polls have seen the same contents, so poll again
         // soon after finding a new one.
@@ -114,13 +114,13 @@ pub(super) fn watch(
 }
 
 /// Returns a function that sends the digests of the login settings if they have changed.
-fn login_reporter(server: &Server) -> impl FnMut(&Post<Message>) + use<> {
+fn login_reporter(server: &Server) -> impl FnMut(&Mailboxes<Message>) + use<> {
     let (digests, mut reported) = (server.login_digests.clone(), Vec::new());
-    move |post: &Post<Message>| {
+    move |mailboxes: &Mailboxes<Message>| {
         let current = digests.current();
         if current != reported {
             for (key, digest) in &current {
-                post.to_node(ToNode::Digest((*key).into(), digest.clone()));
+                mailboxes.to_node(ToNode::Digest((*key).into(), digest.clone()));
             }
             reported = current;
         }
@@ -168,15 +168,15 @@ struct ExpiryMonitor {
 }
 
 impl ExpiryMonitor {
-    fn check(&mut self, port: &TlsPort, post: &Post<Message>) {
+    fn check(&mut self, port: &TlsPort, mailboxes: &Mailboxes<Message>) {
         let certificates = port.files();
         let earliest = certificates.iter().map(|(_, file)| file.expiry);
         let earliest = earliest.chain(port.managed_expiry()).reduce(Expiry::earliest);
         if replace(&mut self.reported, earliest) != earliest {
             // The time 0 removes the port from the metrics.
             let expiry = earliest.unwrap_or(Expiry { at: 0, renew_by: 0 });
-            post.to_node(ToNode::CertificateRenewal(port.name(), expiry.renew_by));
-            post.to_worker(WorkerId(0), ToWorker::CertificateExpiry(port.port(), expiry.at));
+            mailboxes.to_node(ToNode::CertificateRenewal(port.name(), expiry.renew_by));
+            mailboxes.to_worker(WorkerId(0), ToWorker::CertificateExpiry(port.port(), expiry.at));
         }
         // A daily warning alone could miss the last hours of a short-lived certificate.
         let now = Clock::unix_now();

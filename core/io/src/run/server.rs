@@ -5,7 +5,7 @@ use super::{Failure, acme, dispatch, node_files, prefaces};
 use crate::auth::fetcher;
 use crate::auth::verifier::Verifier;
 use crate::config::{Acme, FixedPort, Refusal, Server, Warning};
-use crate::driver::mail::{Post, mailbox_index};
+use crate::driver::mail::{Mailboxes, mailbox_index};
 use crate::driver::process::{self, Threads};
 use crate::driver::udp::{self, UdpPort};
 use crate::driver::{Driver, LogSink, Wiring};
@@ -40,7 +40,7 @@ use std::time::Duration;
 pub struct Plan {
     server: Server,
     clock: Clock,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
     log_sink: LogSink,
     seed: Seed,
     proxy: TcpListener,
@@ -127,7 +127,7 @@ impl Plan {
         }
         server.options.udp_endpoints =
             server.udp_ports.iter().map(|it| it.endpoint.clone()).collect();
-        let post = Post::new(server.workers).balanced(server.node.limits.connections);
+        let mailboxes = Mailboxes::new(server.workers).balanced(server.node.limits.connections);
         let clock = Clock::start();
         let seed = process::seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
@@ -153,7 +153,7 @@ impl Plan {
             passthrough: Arc::new(Passthrough::new(&server.node_config())),
             server,
             clock,
-            post,
+            mailboxes,
             log_sink,
             seed,
             proxy,
@@ -209,18 +209,18 @@ impl Plan {
     /// block. Without a sink, events are discarded.
     #[must_use]
     pub fn with_events(self, sink: impl Fn(Event) + Send + Sync + 'static) -> Self {
-        Self { post: self.post.with_events(sink), ..self }
+        Self { mailboxes: self.mailboxes.with_events(sink), ..self }
     }
 
     /// Returns a function that starts a graceful shutdown of the running node.
     pub fn drain(&self) -> impl Fn() + Send + 'static {
-        let post = self.post.clone();
-        move || post.send(Address::Node, Message::drain())
+        let mailboxes = self.mailboxes.clone();
+        move || mailboxes.send(Address::Node, Message::drain())
     }
 
     /// Returns the node's mailboxes.
-    pub(crate) fn mailboxes(&self) -> Post<Message> {
-        self.post.clone()
+    pub(crate) fn mailboxes(&self) -> Mailboxes<Message> {
+        self.mailboxes.clone()
     }
 
     /// Fails if the node has fixed UDP ports that the runtime cannot serve.
@@ -249,9 +249,9 @@ impl Plan {
         let mut node = ControlPlane::new(self.clock.now(), &config, &self.seed.fork("node"));
         // The verifier must have the revocations before any worker can send it a token.
         if let Some(update) = node.take_revocation_update() {
-            self.post.to_verifier(update);
+            self.mailboxes.to_verifier(update);
         }
-        let start = |provider| login::Service::start::<P>(provider, self.post.clone());
+        let start = |provider| login::Service::start::<P>(provider, self.mailboxes.clone());
         let login = self.server.login.clone().map(start).transpose()?;
         let recipients = dispatch::Recipients {
             login: login.clone(),
@@ -260,28 +260,29 @@ impl Plan {
             webhook: self.webhook::<P>()?,
             passthrough: Arc::clone(&self.passthrough),
         };
-        let post = dispatch::for_node(self.post.clone(), self.clock, recipients);
+        let dispatcher = dispatch::for_node(self.mailboxes.clone(), self.clock, recipients);
         for (port, worker) in self.udp.drain(..).zip((0..config.workers).cycle()) {
-            if let Some(mailbox) = post.mailbox(Address::Worker(WorkerId(worker))) {
+            if let Some(mailbox) = dispatcher.mailbox(Address::Worker(WorkerId(worker))) {
                 mailbox.add_udp_port(port);
             }
         }
         let workers = (0..config.workers).map(WorkerId).map(|id| {
             let worker = Worker::new(self.clock.now(), id, &config, &self.seed);
-            Ok((worker, self.wiring(&config, &post, Address::Worker(id))?))
+            Ok((worker, self.wiring(&config, &dispatcher, Address::Worker(id))?))
         });
         let mut workers = workers.collect::<io::Result<Vec<_>>>()?;
         let first = workers.remove(0);
         let datagrams = Some(self.gossip.1.try_clone()?);
-        let node = (node, Wiring { datagrams, ..self.wiring(&config, &post, Address::Node)? });
+        let node =
+            (node, Wiring { datagrams, ..self.wiring(&config, &dispatcher, Address::Node)? });
         let verifier = self.verifier::<P>()?;
         let files = Arc::clone(&config.certificate_files);
         drop(config);
-        let (transports, mailboxes) = (self.transports.clone(), self.post.clone());
+        let (transports, mailboxes) = (self.transports.clone(), self.mailboxes.clone());
         let watcher =
             node_files::watch(&self.server, transports, mailboxes, files, invites, login)?;
         let acme = self.acme.take().map(|acme| {
-            let outputs = (self.post.clone(), watcher.clone());
+            let outputs = (self.mailboxes.clone(), watcher.clone());
             acme.start::<P>(&self.server, (self.clock, &self.seed), outputs, &node.0)
         });
         let acme = acme.transpose()?;
@@ -309,7 +310,7 @@ impl Plan {
         })??;
         threads.join()?;
         drop((writer, acme, watcher));
-        post.to_verifier(ToVerifier::Stop);
+        dispatcher.to_verifier(ToVerifier::Stop);
         verifier.join().map(|_| ())
     }
 
@@ -330,16 +331,17 @@ impl Plan {
         let records = records.unwrap_or_default();
         let revocations = file.iter().flat_map(RevocationsFile::entries).cloned().collect();
         config.storage = Some(StoredState::new(Clock::unix_time(), records, revocations));
-        let post = self.post.clone();
-        let report = move |success| post.send(Address::Node, Message::stored(success));
+        let mailboxes = self.mailboxes.clone();
+        let report = move |success| mailboxes.send(Address::Node, Message::stored(success));
         Ok((config, Some(Writer::start(dir, file, report)?)))
     }
 
     /// Starts the threads that send the webhook's requests, if there is a webhook.
     fn webhook<P: Platform>(&self) -> io::Result<Option<Sender<Delivery>>> {
-        let post = self.post.clone();
+        let mailboxes = self.mailboxes.clone();
         let report = move |endpoint, outcome| {
-            post.to_node(ToNode::History(Box::new(history::Input::Delivered(endpoint, outcome))));
+            mailboxes
+                .to_node(ToNode::History(Box::new(history::Input::Delivered(endpoint, outcome))));
         };
         self.server.history.receiver.as_ref().map(|it| it.start::<P>(report)).transpose()
     }
@@ -350,8 +352,8 @@ impl Plan {
         let (mut threads, ports) = (Threads::default(), self.server.auth_ports.clone());
         if !ports.is_empty() || self.server.login.is_some() {
             let (clock, workers, fetch) =
-                (self.clock, self.server.workers, fetcher::<P>(self.post.clone()));
-            let wiring = Wiring::plain(clock, &self.post, Address::Verifier);
+                (self.clock, self.server.workers, fetcher::<P>(self.mailboxes.clone()));
+            let wiring = Wiring::plain(clock, &self.mailboxes, Address::Verifier);
             let make = move || Verifier::new(clock.now(), ports, workers, fetch);
             threads.spawn::<P, _>("pico-tokens", wiring, make, |_| ())?;
         }
@@ -363,7 +365,7 @@ impl Plan {
     fn wiring(
         &self,
         config: &NodeConfig,
-        post: &Post<Message>,
+        mailboxes: &Mailboxes<Message>,
         me: Address,
     ) -> io::Result<Wiring<Message>> {
         let mut ports = Vec::new();
@@ -395,7 +397,7 @@ impl Plan {
             ports,
             wires: transports,
             notes: log_sink,
-            ..Wiring::plain(self.clock, post, me)
+            ..Wiring::plain(self.clock, mailboxes, me)
         })
     }
 }

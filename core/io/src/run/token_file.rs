@@ -2,7 +2,7 @@
 
 use super::watch::Watcher;
 use crate::config::{Agent, read_token};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::sys::clock::Clock;
 use crate::{auth, log};
 use pico_core::agent::{BearerToken, Message};
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// Sends each new token in the agent's token file to the workers, and logs a warning if the current
 /// token is about to expire.
-pub(super) fn watch(agent: &Agent, post: Post<Message>) -> io::Result<Option<Watcher>> {
+pub(super) fn watch(agent: &Agent, mailboxes: Mailboxes<Message>) -> io::Result<Option<Watcher>> {
     let Some(mut current) = agent.settings.token.clone() else { return Ok(None) };
     let file = agent.token_file.clone();
     let mut end = Expiry::of(&current);
@@ -24,7 +24,7 @@ pub(super) fn watch(agent: &Agent, post: Post<Message>) -> io::Result<Option<Wat
         // Ignore read errors: the file may be in the middle of an update.
         let found = file.as_ref().and_then(|file| read_token(file).ok());
         if let Some(token) = found.filter(|found| *found != current) {
-            post.send_to_workers(Message::Token(BearerToken(token.clone())));
+            mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));
             end = Expiry::of(&token);
             current = token;
         }

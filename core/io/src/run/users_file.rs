@@ -2,7 +2,7 @@
 
 use super::watch::Watcher;
 use crate::config::users::UsersFile;
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use pico_core::agent::Message;
 use pico_core::endpoints::Users;
 use std::collections::BTreeMap;
@@ -13,14 +13,14 @@ use std::time::Duration;
 /// Sends changes of the users files to the workers.
 pub(super) fn watch(
     known: &BTreeMap<PathBuf, Users>,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
 ) -> io::Result<Option<Watcher>> {
     if known.is_empty() {
         return Ok(None);
     }
     let mut files = UsersFiles::new(known);
     let poll = move || {
-        files.poll(&post);
+        files.poll(&mailboxes);
         POLL_INTERVAL
     };
     Watcher::spawn(Duration::ZERO, poll).map(Some)
@@ -48,10 +48,10 @@ impl UsersFiles {
     }
 
     /// Sends the changes of the files to the workers.
-    pub(super) fn poll(&mut self, post: &Post<Message>) {
+    pub(super) fn poll(&mut self, mailboxes: &Mailboxes<Message>) {
         for file in self.0.values_mut() {
             if let Some(old) = file.reload_if_changed() {
-                post.send_to_workers(Message::Users(old, file.users().clone()));
+                mailboxes.send_to_workers(Message::Users(old, file.users().clone()));
             }
         }
     }

@@ -2,7 +2,7 @@
 
 use crate::cli::screen::Screen;
 use pico_core::agent::Message;
-use pico_io::driver::mail::Post;
+use pico_io::driver::mail::Mailboxes;
 use pico_io::log;
 use pico_io::sys::thread::lock;
 use std::io;
@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex};
 /// The agent's paused state, and the workers and screen to notify when it changes.
 pub(super) struct Pause {
     paused: Mutex<bool>,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
     screen: Arc<Screen>,
 }
 
@@ -23,10 +23,10 @@ impl Pause {
         expect(clippy::unnecessary_wraps, reason = "only signal registration can fail")
     )]
     pub(super) fn listen_for_signals(
-        post: Post<Message>,
+        mailboxes: Mailboxes<Message>,
         screen: Arc<Screen>,
     ) -> io::Result<Arc<Self>> {
-        let pause = Arc::new(Self { paused: Mutex::new(false), post, screen });
+        let pause = Arc::new(Self { paused: Mutex::new(false), mailboxes, screen });
         #[cfg(unix)]
         {
             use signal_hook::consts::{SIGUSR1, SIGUSR2};
@@ -54,7 +54,7 @@ impl Pause {
         let mut paused = lock(&self.paused);
         let next = next(*paused);
         if std::mem::replace(&mut *paused, next) != next {
-            self.post.send_to_workers(Message::Pause(*paused));
+            self.mailboxes.send_to_workers(Message::Pause(*paused));
             self.screen.paused(*paused);
             log::paused(*paused);
             log::flush();

@@ -3,4 +3,5 @@
 #[cfg(feature = "cli")]
 pub use crate::cli::bench::Control as Word;
 pub use pico_io::driver::LogSink as Notes;
+pub use pico_io::driver::mail::Mailboxes as Post;
 pub use pico_io::transport::stream::TransportFactory as Wires;

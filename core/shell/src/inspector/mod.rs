@@ -83,12 +83,12 @@ impl Bound {
     /// Starts serving the calls of the workers of `plan` on a thread of its own.
     pub(crate) fn run<P: Platform>(self, plan: &Plan) -> io::Result<Running> {
         log::inspector_listening(self.address, &self.url());
-        let (post, options) = (plan.mailboxes(), self.options);
+        let (mailboxes, options) = (plan.mailboxes(), self.options);
         let ports = vec![(Port::Admin, self.listener)];
         let address = Recipient::Inspector.address();
-        let wiring = Wiring { ports, ..Wiring::plain(plan.clock(), &post, address) };
+        let wiring = Wiring { ports, ..Wiring::plain(plan.clock(), &mailboxes, address) };
         let mut threads = Threads::default();
         threads.spawn::<P, _>("pico-inspector", wiring, move || Server::new(options), |_| ())?;
-        Ok(Running { post, address, threads })
+        Ok(Running { mailboxes, address, threads })
     }
 }

@@ -230,8 +230,8 @@ impl Server {
         client.map(|client| mem::replace(&mut client.state, state)).unwrap_or_default()
     }
 
-    fn send(&mut self, worker: WorkerId, letter: Message) {
-        self.io.actions.push_back(Action::Letter { to: Address::Worker(worker), letter });
+    fn send(&mut self, worker: WorkerId, message: Message) {
+        self.io.actions.push_back(Action::Letter { to: Address::Worker(worker), letter: message });
     }
 }
 

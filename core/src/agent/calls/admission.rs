@@ -151,8 +151,9 @@ impl Callers<'_> {
             Progress::Decided(decision) => return self.password_decided(id, decision),
             Progress::Waiting(Some(check)) => {
                 self.io.timers.want(Timer::Passwords, Some(check.deadline));
-                let letter = Message::CheckPassword(check);
-                self.io.push(Action::Letter { to: Recipient::Passwords.address(), letter });
+                let message = Message::CheckPassword(check);
+                self.io
+                    .push(Action::Letter { to: Recipient::Passwords.address(), letter: message });
             }
             Progress::Waiting(None) => {}
         }

@@ -203,8 +203,8 @@ impl Recorder {
         }
         (self.awaits_ack, self.has_news) = (true, false);
         (self.sent, self.capacity) = (io.now(), self.options.batch_bytes);
-        let letter = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
-        io.push(Action::Letter { to: Recipient::Inspector.address(), letter });
+        let message = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
+        io.push(Action::Letter { to: Recipient::Inspector.address(), letter: message });
     }
 
     fn reserve(&mut self, bytes: usize) -> bool {

@@ -11,7 +11,7 @@ use pico_core::id::{ConnId, ConnIds, ConnMap, Side, WorkerId};
 use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Machine, Outbox};
 use pico_io::transport::stream::TransportFactory;
-use pico_shell::{Clock, Driver, Platform, Post, Wiring, listen};
+use pico_shell::{Clock, Driver, Mailboxes, Platform, Wiring, listen};
 use script::{End, Order, Saw, Script};
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -101,8 +101,10 @@ impl Mover {
 
     fn received(&mut self, conn: ConnId, bytes: BytesMut) {
         if let Way::Mail { me, other } = self.way {
-            let letter = Letter::Carry { from: me, conn, bytes, back: false };
-            return self.actions.push_back(Action::Letter { to: Address::Worker(other), letter });
+            let message = Letter::Carry { from: me, conn, bytes, back: false };
+            return self
+                .actions
+                .push_back(Action::Letter { to: Address::Worker(other), letter: message });
         }
         if let Some(peer) = self.conns.get(conn).and_then(|c| c.peer) {
             self.put(peer, bytes);
@@ -127,13 +129,14 @@ impl Mover {
         }
     }
 
-    fn carry(&mut self, letter: Letter) {
-        match letter {
+    fn carry(&mut self, message: Letter) {
+        match message {
             Letter::Stop => self.actions.push_back(Action::Done),
             Letter::Carry { conn, bytes, back: true, .. } => self.put(conn, bytes),
             Letter::Carry { from, conn, bytes, back: false } => {
-                let letter = Letter::Carry { from, conn, bytes, back: true };
-                self.actions.push_back(Action::Letter { to: Address::Worker(from), letter });
+                let message = Letter::Carry { from, conn, bytes, back: true };
+                self.actions
+                    .push_back(Action::Letter { to: Address::Worker(from), letter: message });
             }
         }
     }
@@ -194,7 +197,7 @@ impl Machine for Mover {
                     self.actions.push_back(Action::Read(conn));
                 }
             }
-            Input::Letter(letter) => self.carry(letter),
+            Input::Letter(message) => self.carry(message),
         }
     }
 
@@ -229,7 +232,7 @@ impl Host for Mover {
 /// Driver threads that run test hosts. They are stopped and joined on drop.
 pub struct Running<L: Send + 'static = Letter> {
     pub address: SocketAddr,
-    pub post: Post<L>,
+    pub mailboxes: Mailboxes<L>,
     threads: Vec<JoinHandle<()>>,
     stop: fn() -> L,
 }
@@ -262,13 +265,13 @@ where
     let address = ports[0].1.local_addr().unwrap();
     let copy = |(port, bound): &(Port, TcpListener)| (*port, bound.try_clone().unwrap());
     let workers = u16::try_from(hosts.len()).unwrap();
-    let post = Post::new(workers);
+    let mailboxes = Mailboxes::new(workers);
     let clock = Clock::start();
     let mut threads = Vec::new();
     for (worker, make) in (0..workers).zip(hosts) {
         let wiring = Wiring {
             clock,
-            post: post.clone(),
+            post: mailboxes.clone(),
             me: Address::Worker(WorkerId(worker)),
             ports: ports.iter().map(copy).collect(),
             datagrams: None,
@@ -280,7 +283,7 @@ where
             P::block_on(run).unwrap();
         }));
     }
-    Running { address, post, threads, stop }
+    Running { address, mailboxes, threads, stop }
 }
 
 /// Runs a [`Script`] host, and returns it with a receiver for its events.
@@ -304,8 +307,8 @@ pub fn movers<P: Platform>(ways: &[Way]) -> (Running, Receiver<Seen>) {
 
 impl<L: Send + 'static> Running<L> {
     /// Sends a message to the first worker.
-    pub fn tell(&self, letter: L) {
-        self.post.send(Address::Worker(WorkerId(0)), letter);
+    pub fn tell(&self, message: L) {
+        self.mailboxes.send(Address::Worker(WorkerId(0)), message);
     }
 
     /// Connects to the hosts, with read and write timeouts so that a test cannot hang.
@@ -317,7 +320,7 @@ impl<L: Send + 'static> Running<L> {
 impl<L: Send + 'static> Drop for Running<L> {
     fn drop(&mut self) {
         for worker in 0..u16::try_from(self.threads.len()).unwrap() {
-            self.post.send(Address::Worker(WorkerId(worker)), (self.stop)());
+            self.mailboxes.send(Address::Worker(WorkerId(worker)), (self.stop)());
         }
         for thread in self.threads.drain(..) {
             let ended = thread.join();

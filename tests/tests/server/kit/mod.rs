@@ -90,7 +90,7 @@ pub struct Rig {
     /// The port numbers that another program uses.
     pub busy_ports: BTreeSet<u16>,
     config: NodeConfig,
-    letters: VecDeque<(Address, Message)>,
+    messages: VecDeque<(Address, Message)>,
     /// Whether each worker has finished shutting down. The last entry is for the control plane.
     pub done: Vec<bool>,
 }
@@ -144,7 +144,7 @@ impl Rig {
             deaf: BTreeSet::new(),
             unheard: Vec::new(),
             batches: Vec::new(),
-            letters: VecDeque::new(),
+            messages: VecDeque::new(),
             done: vec![false; count + 1],
             sent_to_driver: Vec::new(),
             public_ports: BTreeMap::new(),
@@ -193,8 +193,8 @@ impl Rig {
     /// Accepts a connection on `port`, about which the driver reports `info`.
     pub fn accept_with(&mut self, worker: usize, port: Port, info: ConnectionInfo) -> At {
         let conn = self.ids[worker].clone().issue();
-        let letter = self.workers[worker].notice(Notice::Accepting { conn, info: Box::new(info) });
-        self.input(worker, Input::Letter(letter.unwrap()));
+        let message = self.workers[worker].notice(Notice::Accepting { conn, info: Box::new(info) });
+        self.input(worker, Input::Letter(message.unwrap()));
         self.accept(worker, port)
     }
 
@@ -238,7 +238,7 @@ impl Rig {
 
     /// Starts a graceful shutdown.
     pub fn drain(&mut self) {
-        self.letters.push_back((Address::Node, Message::drain()));
+        self.messages.push_back((Address::Node, Message::drain()));
         self.settle();
     }
 
@@ -249,8 +249,8 @@ impl Rig {
     }
 
     /// Delivers a message to the control plane or to a worker.
-    pub fn write_to(&mut self, to: Address, letter: Message) {
-        self.letters.push_back((to, letter));
+    pub fn write_to(&mut self, to: Address, message: Message) {
+        self.messages.push_back((to, message));
         self.settle();
     }
 
@@ -359,22 +359,22 @@ impl Rig {
             while let Some(action) = self.node.poll() {
                 self.carry_out(self.workers.len(), action);
             }
-            let Some((to, letter)) = self.letters.pop_front() else { return };
+            let Some((to, message)) = self.messages.pop_front() else { return };
             let place = match to {
                 Address::Node => self.workers.len(),
                 Address::Worker(WorkerId(id)) => usize::from(id),
                 Address::Verifier => {
-                    self.verify(letter);
+                    self.verify(message);
                     continue;
                 }
             };
             if self.deaf.contains(&place) {
-                self.unheard.push(letter);
+                self.unheard.push(message);
                 continue;
             }
             match self.workers.get_mut(place) {
-                Some(worker) => worker.handle(self.now, Input::Letter(letter)),
-                None => self.node.handle(self.now, Input::Letter(letter)),
+                Some(worker) => worker.handle(self.now, Input::Letter(message)),
+                None => self.node.handle(self.now, Input::Letter(message)),
             }
         }
     }
@@ -388,18 +388,18 @@ impl Rig {
             let endpoint = change.endpoint.as_ref().filter(|_| !is_busy);
             self.public_ports.extend(endpoint.map(|it| (key, it.to_string())));
             let result = if is_busy { Err("in use".into()) } else { Ok(()) };
-            let letter = self.workers[worker].notice(Notice::PortChanged(change.into(), result));
-            self.letters.push_back((
+            let message = self.workers[worker].notice(Notice::PortChanged(change.into(), result));
+            self.messages.push_back((
                 Address::Worker(WorkerId(worker.try_into().unwrap())),
-                letter.unwrap(),
+                message.unwrap(),
             ));
         }
     }
 
     /// Answers a token verification request in place of the verifier thread.
-    fn verify(&mut self, letter: Message) {
+    fn verify(&mut self, message: Message) {
         if let Message::Verifier(ToVerifier::Verify { worker, port, token, again, registry }) =
-            letter
+            message
         {
             let found = if is_credential(token.as_bytes()) {
                 let (registry, revocations) = (registry.as_deref(), &self.revocations);
@@ -411,12 +411,12 @@ impl Rig {
                 holder.map(Arc::new).ok_or(Reason::Unauthenticated.into())
             };
             let answer = Message::Worker(ToWorker::Verified { port, token, found });
-            self.letters.push_back((Address::Worker(worker), answer));
-        } else if let Message::Verifier(ToVerifier::UpdateRevocations(update)) = letter {
+            self.messages.push_back((Address::Worker(worker), answer));
+        } else if let Message::Verifier(ToVerifier::UpdateRevocations(update)) = message {
             update.changes.iter().for_each(|change| self.revocations.apply(change));
             for worker in (0..).map(WorkerId).take(self.workers.len()) {
                 let update = Message::Worker(ToWorker::UpdateRevocations(Arc::clone(&update)));
-                self.letters.push_back((Address::Worker(worker), update));
+                self.messages.push_back((Address::Worker(worker), update));
             }
         }
     }
@@ -446,11 +446,11 @@ impl Rig {
                     self.sent_to_driver.push(message);
                 }
             },
-            Action::Letter { to, letter } => {
-                if let (Address::Node, Message::Node(ToNode::LinkLost(instance))) = (to, &letter) {
+            Action::Letter { to, letter: mail } => {
+                if let (Address::Node, Message::Node(ToNode::LinkLost(instance))) = (to, &mail) {
                     self.lost.push(*instance);
                 }
-                self.letters.push_back((to, letter));
+                self.messages.push_back((to, mail));
             }
             Action::Note(event) => self.log_events.push(event),
             Action::Done => self.done[who] = true,

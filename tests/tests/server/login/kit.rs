@@ -183,8 +183,10 @@ impl World {
         result: Result<Identity, Failure>,
     ) -> Response {
         let (conn, redemption) = self.call_back(start);
-        let Action::Letter { to, letter } = redemption.reply(result) else { panic!("a message") };
-        self.cluster.nodes[conn.0].write_to(to, letter);
+        let Action::Letter { to, letter: message } = redemption.reply(result) else {
+            panic!("a message")
+        };
+        self.cluster.nodes[conn.0].write_to(to, message);
         self.read(conn, "example.com")
     }
 

@@ -118,22 +118,22 @@ fn messages_are_ordered_only_per_sender() {
         let mut stage = Stage::new(&Case { seed, ..calm() });
         let other = add_puppet_at(&mut stage.world, LEFT, worker(0), "other");
         let reader = add_puppet_at(&mut stage.world, LEFT, worker(1), "reader");
-        for letter in 0..10 {
-            stage.left().post(worker(1), letter);
-            stage.world.host_mut::<kit::Puppet>(other).post(worker(1), 100 + letter);
+        for message in 0..10 {
+            stage.left().post(worker(1), message);
+            stage.world.host_mut::<kit::Puppet>(other).post(worker(1), 100 + message);
         }
         stage.pass(MS * 10);
         let saw = stage.see(reader).saw.iter();
-        let letters: Vec<u64> = saw
+        let messages: Vec<u64> = saw
             .map(|(_, saw)| {
-                let Saw::Letter(letter) = saw else { panic!("{saw:?}") };
-                *letter
+                let Saw::Letter(message) = saw else { panic!("{saw:?}") };
+                *message
             })
             .collect();
-        let of = |from: fn(&u64) -> bool| letters.iter().copied().filter(from).collect::<Vec<_>>();
-        assert_eq!(of(|letter| *letter < 100), (0..10).collect::<Vec<_>>());
-        assert_eq!(of(|letter| *letter >= 100), (100..110).collect::<Vec<_>>());
-        orders.insert(letters);
+        let of = |from: fn(&u64) -> bool| messages.iter().copied().filter(from).collect::<Vec<_>>();
+        assert_eq!(of(|message| *message < 100), (0..10).collect::<Vec<_>>());
+        assert_eq!(of(|message| *message >= 100), (100..110).collect::<Vec<_>>());
+        orders.insert(messages);
     }
     assert!(orders.len() > 5);
 }

@@ -82,8 +82,8 @@ impl Puppet {
         self.actions.push_back(Action::Datagram { to, bytes: Bytes::copy_from_slice(bytes) });
     }
 
-    pub(crate) fn post(&mut self, to: Address, letter: u64) {
-        self.actions.push_back(Action::Letter { to, letter });
+    pub(crate) fn post(&mut self, to: Address, message: u64) {
+        self.actions.push_back(Action::Letter { to, letter: message });
     }
 
     pub(crate) fn ask(&mut self, host: &str) -> AskId {
@@ -162,7 +162,7 @@ impl Machine for Puppet {
             Input::Resolved { ask, result } => Saw::Resolved(ask, result),
             Input::Datagram { bytes, .. } => Saw::Datagram(bytes.to_vec()),
             Input::Wall(_) | Input::Negotiated { .. } | Input::Expiring { .. } => return,
-            Input::Letter(letter) => Saw::Letter(letter),
+            Input::Letter(message) => Saw::Letter(message),
         };
         self.saw.push((now, saw));
     }

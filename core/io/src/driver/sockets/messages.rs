@@ -1,12 +1,12 @@
 //! A driver's incoming and outgoing messages, which it moves in batches.
 
-use crate::driver::mail::{Post, mailbox_index};
+use crate::driver::mail::{Mailboxes, mailbox_index};
 use pico_core::host::Address;
 use std::{mem, vec};
 
 /// One state machine's access to the mailboxes of its process.
 pub(crate) struct Messages<L> {
-    pub(crate) post: Post<L>,
+    pub(crate) mailboxes: Mailboxes<L>,
     me: Address,
     /// The rest of the batch that was last taken from the mailbox.
     incoming: Option<vec::IntoIter<L>>,
@@ -19,31 +19,32 @@ pub(crate) struct Messages<L> {
 pub(super) struct Aborted;
 
 impl<L> Messages<L> {
-    pub(super) fn new(post: Post<L>, me: Address) -> Self {
-        let outgoing = (0..post.len()).map(|_| Vec::new()).collect();
-        Self { post, me, incoming: None, outgoing, has_outgoing: false }
+    pub(super) fn new(mailboxes: Mailboxes<L>, me: Address) -> Self {
+        let outgoing = (0..mailboxes.len()).map(|_| Vec::new()).collect();
+        Self { mailboxes, me, incoming: None, outgoing, has_outgoing: false }
     }
 
     /// Returns the next message, or `None` at the end of a batch. The next call takes a new batch.
     pub(super) fn receive(&mut self) -> Result<Option<L>, Aborted> {
         if self.incoming.is_none() {
-            let mut letters = Vec::new();
-            if self.post.mailbox(self.me).is_some_and(|own| !own.take_messages(&mut letters)) {
+            let mut messages = Vec::new();
+            if self.mailboxes.mailbox(self.me).is_some_and(|own| !own.take_messages(&mut messages))
+            {
                 return Err(Aborted);
             }
-            self.incoming = Some(letters.into_iter());
+            self.incoming = Some(messages.into_iter());
         }
-        let letter = self.incoming.as_mut().and_then(Iterator::next);
-        if letter.is_none() {
+        let message = self.incoming.as_mut().and_then(Iterator::next);
+        if message.is_none() {
             self.incoming = None;
         }
-        Ok(letter)
+        Ok(message)
     }
 
     /// Buffers a message until [`deliver`](Self::deliver) is called.
-    pub(super) fn send(&mut self, to: Address, letter: L) {
-        if let Some(letters) = self.outgoing.get_mut(mailbox_index(to)) {
-            letters.push(letter);
+    pub(super) fn send(&mut self, to: Address, message: L) {
+        if let Some(messages) = self.outgoing.get_mut(mailbox_index(to)) {
+            messages.push(message);
             self.has_outgoing = true;
         }
     }
@@ -57,9 +58,9 @@ impl<L> Messages<L> {
         if !mem::take(&mut self.has_outgoing) {
             return false;
         }
-        for (index, letters) in self.outgoing.iter_mut().enumerate().rev() {
-            if !letters.is_empty() {
-                self.post.deliver(index, letters);
+        for (index, messages) in self.outgoing.iter_mut().enumerate().rev() {
+            if !messages.is_empty() {
+                self.mailboxes.deliver(index, messages);
             }
         }
         true
@@ -67,6 +68,6 @@ impl<L> Messages<L> {
 
     /// Closes the state machine's own mailbox.
     pub(crate) fn close(&self) {
-        self.post.mailbox(self.me).inspect(|own| own.close());
+        self.mailboxes.mailbox(self.me).inspect(|own| own.close());
     }
 }

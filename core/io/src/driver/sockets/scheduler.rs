@@ -260,8 +260,8 @@ fn read<H: Host>(io: &mut impl Io<H>, host: &H, conn: ConnId) -> Result<Option<u
     if write {
         queues.want_write(conn);
     }
-    if let Some(letter) = notice.and_then(|notice| host.notice(notice)) {
-        queues.push(Input::Letter(letter));
+    if let Some(message) = notice.and_then(|notice| host.notice(notice)) {
+        queues.push(Input::Letter(message));
     }
     let size = input.map(|input| {
         let size =

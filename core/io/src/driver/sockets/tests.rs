@@ -170,10 +170,10 @@ impl Node {
     fn new(workers: u16, transports: &TransportFactory) -> Self {
         let bind = |port| (port, listen::bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap());
         let ports = [Port::Proxy, Port::Upstream, Port::Admin].map(bind);
-        let post = Post::new(workers).balanced(LIMIT);
+        let mailboxes = Mailboxes::new(workers).balanced(LIMIT);
         let worker = |number| {
             let me = Address::Worker(WorkerId(number));
-            let ready = Arc::clone(&post.mailbox(me).unwrap().ready);
+            let ready = Arc::clone(&mailboxes.mailbox(me).unwrap().ready);
             let own = ports.iter().enumerate().filter(|(index, _)| number == 0 || *index != ADMIN);
             let acceptors = own.map(|(index, (port, bound))| {
                 Acceptor::open(Token::Accept(index), *port, bound.try_clone().unwrap(), &ready)
@@ -182,7 +182,7 @@ impl Node {
             let (acceptors, log_sink) = (acceptors.collect(), Arc::new(drop));
             let sockets = Sockets::new(
                 ready,
-                post.clone(),
+                mailboxes.clone(),
                 me,
                 acceptors,
                 None,

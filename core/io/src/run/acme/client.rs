@@ -6,7 +6,7 @@ use super::dns::DnsServer;
 use super::export::Export;
 use crate::acme::{AwsLc, Requests, run_command};
 use crate::config::{Acme, Server};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::run::watch::Watcher;
 use crate::sys::clock::Clock;
@@ -34,7 +34,7 @@ pub(crate) enum Event {
 
 /// The recipients of the client's results.
 pub(super) struct Outputs {
-    pub(super) post: Post<Message>,
+    pub(super) mailboxes: Mailboxes<Message>,
     /// Reports the expiry of each port's certificates.
     pub(super) watcher: Option<Watcher>,
     pub(super) dns: Option<DnsServer>,
@@ -123,7 +123,9 @@ impl Client {
     fn settle(&mut self) {
         while let Some(action) = self.machine.poll() {
             match action {
-                Action::ToNode(update) => self.outputs.post.to_node(ToNode::Certificates(update)),
+                Action::ToNode(update) => {
+                    self.outputs.mailboxes.to_node(ToNode::Certificates(update))
+                }
                 Action::Request(id, request) => {
                     let requests = Arc::clone(&self.requests);
                     let finish = move |result| Input::Response { id, result };

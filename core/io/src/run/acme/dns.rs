@@ -2,7 +2,7 @@
 
 use super::dns_port::{DnsPort, Scanner, Sockets};
 use crate::driver::Wiring;
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::driver::process::Threads;
 use crate::log;
 use crate::sys::clock::Clock;
@@ -38,7 +38,7 @@ struct Listeners {
 /// The threads that serve one address.
 struct Listener {
     ip: IpAddr,
-    post: Post<Arc<Zones>>,
+    mailboxes: Mailboxes<Arc<Zones>>,
     tcp: Threads<()>,
     _udp: UdpServer,
 }
@@ -63,7 +63,7 @@ impl DnsServer {
         let (mut listeners, zones) = (lock(&self.listeners), Arc::new(zones));
         lock(&listeners.udp).handle(listeners.clock.now(), Input::Letter(Arc::clone(&zones)));
         for listener in &listeners.all {
-            listener.post.send(Address::Node, Arc::clone(&zones));
+            listener.mailboxes.send(Address::Node, Arc::clone(&zones));
         }
         listeners.zones = zones;
     }
@@ -100,20 +100,20 @@ impl Listeners {
             responder.handle(clock.now(), Input::Datagram { from, bytes });
             if let Action::Datagram { bytes, .. } = responder.poll()? { Some(bytes) } else { None }
         })?;
-        let (post, mut tcp) = (Post::new(0), Threads::default());
-        post.send(Address::Node, Arc::clone(&self.zones));
+        let (mailboxes, mut tcp) = (Mailboxes::new(0), Threads::default());
+        mailboxes.send(Address::Node, Arc::clone(&self.zones));
         // The driver has one listener, so the kind of port does not matter.
         let ports = vec![(Port::Proxy, listener)];
-        let wiring = Wiring { ports, ..Wiring::plain(clock, &post, Address::Node) };
+        let wiring = Wiring { ports, ..Wiring::plain(clock, &mailboxes, Address::Node) };
         tcp.spawn::<P, _>("pico-dns", wiring, DnsResponder::default, |_| ())?;
-        self.all.push(Listener { ip, post, tcp, _udp: udp });
+        self.all.push(Listener { ip, mailboxes, tcp, _udp: udp });
         Ok(())
     }
 }
 
 impl Drop for Listener {
     fn drop(&mut self) {
-        self.post.cut();
+        self.mailboxes.abort();
         _ = mem::take(&mut self.tcp).join();
     }
 }

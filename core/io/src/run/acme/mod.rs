@@ -9,7 +9,7 @@ mod export;
 use super::server::bind;
 use super::watch::Watcher;
 use crate::config::Server;
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
@@ -63,13 +63,13 @@ impl Plan {
         self,
         server: &Server,
         (clock, seed): (Clock, &Seed),
-        (post, watcher): (Post<Message>, Option<Watcher>),
+        (mailboxes, watcher): (Mailboxes<Message>, Option<Watcher>),
         node: &ControlPlane,
     ) -> io::Result<Running> {
         let events = self.events;
         let receiver = self.receiver.into_inner().unwrap_or_else(PoisonError::into_inner);
         let dns = self.dns.map(|sockets| DnsServer::start::<P>(clock, sockets)).transpose()?;
-        let outputs = client::Outputs { post, watcher, dns, events: events.clone() };
+        let outputs = client::Outputs { mailboxes, watcher, dns, events: events.clone() };
         let client = Client::new::<P>(server, (clock, seed), outputs, node);
         let thread = spawn("pico-acme", move || client.run(&receiver))?;
         Ok(Running { events, thread: Some(thread) })

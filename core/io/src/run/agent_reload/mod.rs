@@ -10,7 +10,7 @@ use super::token_file;
 use super::users_file::UsersFiles;
 use super::watch::Watcher;
 use crate::config::{AGENT_KEYS, Agent, Gates, Refusal, Setting, Warning};
-use crate::driver::mail::Post;
+use crate::driver::mail::Mailboxes;
 use crate::log;
 use crate::transport::stream::TransportFactory;
 use file::WatchedFile;
@@ -57,7 +57,7 @@ pub enum Change {
 /// The state of a running agent that follows its configuration file.
 struct Reloader {
     reload: Reload,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
     table: Table,
     profiles: Profiles,
     folders: Folders,
@@ -81,23 +81,23 @@ pub(super) fn watch(
     agent: &Agent,
     exposed: Arc<Exposed>,
     folders: Folders,
-    (post, transports, workers): (Post<Message>, TransportFactory, u16),
+    (mailboxes, transports, workers): (Mailboxes<Message>, TransportFactory, u16),
 ) -> io::Result<Watcher> {
     let mut file = WatchedFile::new(reload.file.clone());
     let mut profiles = Profiles::new(transports, &agent.profiles);
     let mut reloader = Reloader {
         table: Table::new(entries(agent, &mut profiles), workers),
         users: UsersFiles::new(&agent.users),
-        token: TokenSource::watch(agent, &post)?,
+        token: TokenSource::watch(agent, &mailboxes)?,
         reload,
-        post,
+        mailboxes,
         profiles,
         folders,
         gates: agent.gates.clone(),
         exposed,
     };
     Watcher::spawn_with_cause(Duration::ZERO, move |is_requested| {
-        reloader.users.poll(&reloader.post);
+        reloader.users.poll(&reloader.mailboxes);
         reloader.exposed.remove_expired();
         let is_due = is_requested || reloader.reload.is_automatic;
         if is_due { file.poll(|| reloader.reload()) } else { file::POLL_INTERVAL }
@@ -110,7 +110,7 @@ impl Reloader {
         let (mut agent, settings) = (self.reload.load)().map_err(|Refusal(why)| why)?;
         agent.gates.keep_links(&self.gates);
         let mut fixed = changed_fixed_keys(&self.reload.settings, &settings);
-        self.folders.reload(&mut agent, &self.post).map_err(|why| why.to_string())?;
+        self.folders.reload(&mut agent, &self.mailboxes).map_err(|why| why.to_string())?;
         let entries = entries(&agent, &mut self.profiles);
         // A token for another server must not be sent to this one.
         if fixed.contains(&"connect.url") || agent.settings.token.is_none() {
@@ -121,9 +121,10 @@ impl Reloader {
             agent.settings.token.clone_from(&self.token.token);
             agent.token_file.clone_from(&self.token.file);
         } else if self.token.differs(&agent) {
-            self.token = TokenSource::watch(&agent, &self.post).map_err(|why| why.to_string())?;
+            self.token =
+                TokenSource::watch(&agent, &self.mailboxes).map_err(|why| why.to_string())?;
             if let Some(token) = self.token.token.clone() {
-                self.post.send_to_workers(Message::Token(BearerToken(token)));
+                self.mailboxes.send_to_workers(Message::Token(BearerToken(token)));
             }
         }
         self.gates.clone_from(&agent.gates);
@@ -145,7 +146,8 @@ impl Reloader {
                 Difference::Changed(entry) => Message::replace_listener(id, self.with_users(entry)),
                 Difference::Removed(_) => Ok(Message::RemoveListener(id)),
             };
-            self.post.send(Address::Worker(worker), message.expect("loading checks the listeners"));
+            self.mailboxes
+                .send(Address::Worker(worker), message.expect("loading checks the listeners"));
         }
         Ok(())
     }
@@ -160,9 +162,9 @@ impl Reloader {
 }
 
 impl TokenSource {
-    fn watch(agent: &Agent, post: &Post<Message>) -> io::Result<Self> {
+    fn watch(agent: &Agent, mailboxes: &Mailboxes<Message>) -> io::Result<Self> {
         let (token, file) = (agent.settings.token.clone(), agent.token_file.clone());
-        Ok(Self { token, file, _watcher: token_file::watch(agent, post.clone())? })
+        Ok(Self { token, file, _watcher: token_file::watch(agent, mailboxes.clone())? })
     }
 
     /// Returns whether `agent` has another source. A token file's watcher follows its contents.

@@ -12,7 +12,7 @@ pub use load::{Control, Late, Load, Report, Share};
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_io::config::Refusal;
-use pico_io::driver::mail::Post;
+use pico_io::driver::mail::Mailboxes;
 use pico_io::driver::process::{self, Threads};
 use pico_io::driver::{Wiring, names};
 use pico_io::log;
@@ -53,7 +53,7 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     }
     process::raise_descriptors();
     let addresses = names::resolve_blocking::<P>(&plan.host, plan.port)?;
-    let (clock, post) = (Clock::start(), Post::new(plan.workers));
+    let (clock, mailboxes) = (Clock::start(), Mailboxes::new(plan.workers));
     let (sender, reports) = channel();
     let mut threads = Threads::default();
     let workers = usize::from(plan.workers);
@@ -67,15 +67,15 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let load = Load::new(share, sender.clone());
         let transports = TransportFactory::plain().with_dial_profiles(Arc::clone(&profiles));
         let me = Address::Worker(WorkerId(worker));
-        let wiring = Wiring { wires: transports, ..Wiring::plain(clock, &post, me) };
+        let wiring = Wiring { wires: transports, ..Wiring::plain(clock, &mailboxes, me) };
         threads.spawn::<P, _>(&format!("pico-bench-{worker}"), wiring, move || load, |_| ())?;
     }
     drop(sender);
     let theirs = Arc::clone(&plan);
     let gathering = spawn("pico-report", move || report::gather(&reports, clock, &theirs))?;
-    post.send_to_workers(Control::Start);
+    mailboxes.send_to_workers(Control::Start);
     P::block_on(async {
-        let stop = (P::signals()?, || post.send_to_workers(Control::Stop));
+        let stop = (P::signals()?, || mailboxes.send_to_workers(Control::Stop));
         process::run_until_shutdown::<P>(vec![threads.ended()], Some(stop)).await
     })
     .flatten()?;

@@ -4,7 +4,7 @@ use pico_core::agent::BearerToken;
 use pico_core::internal::forward::Message;
 use pico_core::routing::EndpointId;
 use pico_io::config::Forward;
-use pico_io::driver::mail::Post;
+use pico_io::driver::mail::Mailboxes;
 use pico_io::driver::process::{self, Task};
 use pico_io::embed::connection::forwarder;
 use pico_io::log;
@@ -22,7 +22,7 @@ use std::time::Duration;
 pub(in crate::cli) struct Ports {
     config: Forward,
     sockets: Vec<(EndpointId, Vec<TcpListener>)>,
-    post: Post<Message>,
+    mailboxes: Mailboxes<Message>,
 }
 
 impl Ports {
@@ -32,7 +32,7 @@ impl Ports {
             .map_err(|_| io::Error::other("cannot listen on more than 65535 ports"))?;
         let bind = |(endpoint, all): &(EndpointId, Vec<_>)| Ok((endpoint.clone(), bind_all(all)?));
         let sockets = config.listeners.iter().map(bind).collect::<io::Result<_>>()?;
-        Ok(Self { config, sockets, post: Post::new(count) })
+        Ok(Self { config, sockets, mailboxes: Mailboxes::new(count) })
     }
 
     /// Returns the first bound address of each listener.
@@ -42,15 +42,15 @@ impl Ports {
 
     /// Returns a function that starts a graceful shutdown.
     pub(in crate::cli) fn drain(&self) -> impl Fn() + Send + use<> {
-        let post = self.post.clone();
-        move || post.send_to_workers(Message::Drain)
+        let mailboxes = self.mailboxes.clone();
+        move || mailboxes.send_to_workers(Message::Drain)
     }
 
     /// Forwards connections until a shutdown has completed. If `signals` is set, the first shutdown
     /// signal starts one, and the second exits the process.
     pub(in crate::cli) fn run<P: Platform>(self, signals: bool) -> io::Result<()> {
-        let (_watcher, drain) = (watch_token(&self.config, &self.post)?, self.drain());
-        let Self { config, sockets, post } = self;
+        let (_watcher, drain) = (watch_token(&self.config, &self.mailboxes)?, self.drain());
+        let Self { config, sockets, mailboxes } = self;
         let server = &config.server_name();
         P::block_on(async {
             let signals = signals.then(P::signals).transpose()?;
@@ -58,7 +58,7 @@ impl Ports {
             for ((endpoint, bound), me) in sockets.into_iter().zip(0..=u16::MAX) {
                 let addresses: Vec<_> =
                     bound.iter().map(TcpListener::local_addr).collect::<io::Result<_>>()?;
-                let mut driver = forwarder::<P>(&config, &endpoint, (&post, me), bound)?;
+                let mut driver = forwarder::<P>(&config, &endpoint, (&mailboxes, me), bound)?;
                 log::forward::listening(&endpoint, &addresses);
                 let full_name = super::full_name(&config, &endpoint);
                 tasks.push(Box::pin(poll_fn(move |cx| {
@@ -76,15 +76,18 @@ impl Ports {
 }
 
 /// Sends each new token in the token file to the state machines.
-pub(super) fn watch_token(config: &Forward, post: &Post<Message>) -> io::Result<Option<Watcher>> {
+pub(super) fn watch_token(
+    config: &Forward,
+    mailboxes: &Mailboxes<Message>,
+) -> io::Result<Option<Watcher>> {
     let Some(file) = config.token_file.clone() else { return Ok(None) };
-    let (post, mut current) = (post.clone(), config.token.clone());
+    let (mailboxes, mut current) = (mailboxes.clone(), config.token.clone());
     let poll = move || {
         // Ignore read errors: the file may be in the middle of an update.
         if let Ok(token) = secret::token("token-file", &file)
             && current.as_ref() != Some(&token)
         {
-            post.send_to_workers(Message::Token(BearerToken(token.clone())));
+            mailboxes.send_to_workers(Message::Token(BearerToken(token.clone())));
             current = Some(token);
         }
         POLL_INTERVAL

@@ -7,7 +7,7 @@ use pico_core::internal::forward;
 use pico_core::routing::EndpointId;
 use pico_io::config::Forward;
 use pico_io::driver::in_process::{self, Stream};
-use pico_io::driver::mail::Post;
+use pico_io::driver::mail::Mailboxes;
 use pico_io::embed::connection::{self, NO_ADDRESS};
 use pico_io::log;
 use pico_io::run::Failure;
@@ -35,19 +35,19 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
     let writer = spawn("pico-stdout", move || {
         fill_stdout(&output).inspect(|()| shared.has_output_ended.store(true, Relaxed))
     })?;
-    let post = Post::new(1);
-    let _watcher = super::ports::watch_token(config, &post)?;
+    let mailboxes = Mailboxes::new(1);
+    let _watcher = super::ports::watch_token(config, &mailboxes)?;
     #[cfg(unix)]
-    let _client_watcher = stop_without_client(Arc::clone(&progress), post.clone())?;
+    let _client_watcher = stop_without_client(Arc::clone(&progress), mailboxes.clone())?;
     let on_report = |report: &forward::Report| {
         let is_running =
             matches!(report, forward::Report::Opened(_) | forward::Report::Resumed(..));
         progress.is_suspended.store(!is_running, Relaxed);
     };
     #[cfg(unix)]
-    let signal = stop_on_signal(post.clone())?;
+    let signal = stop_on_signal(mailboxes.clone())?;
     let result = P::block_on(async {
-        let driver = connection::forwarder::<P>(config, endpoint, (&post, 0), Vec::new())?;
+        let driver = connection::forwarder::<P>(config, endpoint, (&mailboxes, 0), Vec::new())?;
         io::Result::Ok(connection::run_reporting(driver, end, on_report).await)
     })??;
     #[cfg(unix)]
@@ -73,7 +73,9 @@ pub(super) fn run<P: Platform>(config: &Forward, endpoint: &EndpointId) -> Resul
 /// for the connection to be resumed. Returns a channel that receives the signal.
 #[cfg(unix)]
 #[expect(clippy::disallowed_methods, reason = "this thread runs no driver")]
-fn stop_on_signal(post: Post<forward::Message>) -> io::Result<std::sync::mpsc::Receiver<i32>> {
+fn stop_on_signal(
+    mailboxes: Mailboxes<forward::Message>,
+) -> io::Result<std::sync::mpsc::Receiver<i32>> {
     use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
     /// How long the reset may delay the exit.
     const DELAY_MAX: std::time::Duration = std::time::Duration::from_millis(500);
@@ -84,7 +86,7 @@ fn stop_on_signal(post: Post<forward::Message>) -> io::Result<std::sync::mpsc::R
     spawn("pico-signals", move || {
         let Some(signal) = signals.forever().next() else { return };
         _ = sender.send(signal);
-        post.send_to_workers(forward::Message::Stop);
+        mailboxes.send_to_workers(forward::Message::Stop);
         std::thread::sleep(DELAY_MAX);
         _ = signal_hook::low_level::emulate_default_handler(signal);
     })?;
@@ -96,7 +98,7 @@ fn stop_on_signal(post: Post<forward::Message>) -> io::Result<std::sync::mpsc::R
 #[cfg(unix)]
 fn stop_without_client(
     progress: Arc<Progress>,
-    post: Post<forward::Message>,
+    mailboxes: Mailboxes<forward::Message>,
 ) -> io::Result<pico_io::run::watch::Watcher> {
     use rustix::event::PollFlags;
     use std::os::unix::process::parent_id;
@@ -114,7 +116,7 @@ fn stop_without_client(
         };
         checks = if has_left && progress.is_suspended.load(Relaxed) { checks + 1 } else { 0 };
         if checks == CHECKS {
-            post.send_to_workers(forward::Message::Stop);
+            mailboxes.send_to_workers(forward::Message::Stop);
         }
         INTERVAL
     })

@@ -14,7 +14,7 @@ use pico_core::rpc::Identity;
 use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Instant, Limits, Seed};
 use pico_io::transport::stream::TransportFactory;
-use pico_shell::{Clock, Driver, Platform, Post, Wiring, listen};
+use pico_shell::{Clock, Driver, Mailboxes, Platform, Wiring, listen};
 use pico_sim::e2e::PATIENCE;
 use pico_sim::laws::Seen;
 use pico_sim::record::{Names, Recorder, Step, replay, seen};
@@ -76,7 +76,7 @@ impl<L: Debug> Tape<L> {
 
     /// Waits until the machine receives a message whose `Debug` output contains `what`.
     pub fn heard(&mut self, what: &str) {
-        let found = |letter: &L| format!("{letter:?}").contains(what);
+        let found = |message: &L| format!("{message:?}").contains(what);
         self.wait(what, |step| matches!(step, Step::Input(_, Input::Letter(l)) if found(l)));
     }
 
@@ -177,12 +177,12 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
         Shape::Apart => vec![vec![(Port::Upstream, upstream)], vec![(Port::Proxy, proxy)]],
     };
     let workers = u16::try_from(ports.len()).unwrap();
-    let post = Post::new(workers);
+    let mailboxes = Mailboxes::new(workers);
     let wiring = |me, ports| {
-        let (post, log_sink) = (post.clone(), Arc::new(|_| {}));
+        let (mailboxes, log_sink) = (mailboxes.clone(), Arc::new(|_| {}));
         Wiring {
             clock,
-            post,
+            post: mailboxes,
             me,
             ports,
             datagrams: None,
@@ -196,7 +196,7 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
     });
     let workers = workers.collect();
     let me = Address::Worker(WorkerId(0));
-    let mail = Post::new(1);
+    let mail = Mailboxes::new(1);
     let (ports, log_sink) = (Vec::new(), Arc::new(|_| {}));
     let wiring = Wiring {
         clock,
@@ -208,7 +208,7 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
         notes: log_sink,
     };
     let tunnel = run::<A, _>(agent(began, &names, seed), wiring);
-    let mut stage = Stage { to, service, node: control, workers, agent: tunnel, post, mail };
+    let mut stage = Stage { to, service, node: control, workers, agent: tunnel, mailboxes, mail };
     stage.play();
     let Stage { node, workers, agent, .. } = stage;
     let agent = agent.end();

@@ -6,7 +6,7 @@ use pico_core::host::{Action, Address};
 use pico_core::id::WorkerId;
 use pico_core::log_event::LogEvent;
 use pico_core::{agent, server};
-use pico_shell::Post;
+use pico_shell::Mailboxes;
 use std::net::{SocketAddr, TcpListener};
 
 /// The running state machines, with their addresses and mailboxes.
@@ -17,8 +17,8 @@ pub struct Stage {
     /// The workers' recordings. The first worker owns the tunnel, and the last one the clients.
     pub workers: Vec<Tape<server::Letter>>,
     pub agent: Tape<agent::Letter>,
-    pub post: Post<server::Letter>,
-    pub mail: Post<agent::Letter>,
+    pub mailboxes: Mailboxes<server::Letter>,
+    pub mail: Mailboxes<agent::Letter>,
 }
 
 impl Stage {
@@ -177,7 +177,7 @@ impl Stage {
         self.clients().heard("Routes(Routes");
         self.clients().next_scene();
         self.nobody("web");
-        self.post.send(Address::Node, server::Letter::Drain);
+        self.mailboxes.send(Address::Node, server::Letter::Drain);
     }
 }
 
