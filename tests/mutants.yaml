@@ -2250,8 +2250,8 @@
   killed-by: { tests: [e2e::token_checks] }
 - name: verifier-ignores-revoked-ids
   file: core/src/access/auth/claims.rs
-  find: "RevokedName::new(id))"
-  replace: "RevokedName::new(&id[..0]))"
+  find: TokenName::new(id))
+  replace: TokenName::new(&id[..0]))
   killed-by: { tests: [e2e::token_checks] }
 - name: verifier-ignores-revocations-with-an-issuer
   file: core/src/access/auth/claims.rs

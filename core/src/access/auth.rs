@@ -13,11 +13,14 @@ pub(crate) mod principal;
 pub(crate) mod revocation;
 
 pub use crate::protocols::bearer::{TOKEN_MAX, Token};
-pub use revocation::{Revocation, Revoked, RevokedName};
+pub use revocation::{Revocation, Revoked, TokenName};
 
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::routing::EndpointId;
+
+#[doc(hidden)]
+pub use crate::compat::aliases::RevokedName;
 
 /// The permissions and claims of a verified token.
 #[doc(alias = "Claims", alias = "Permissions")]
@@ -26,13 +29,13 @@ pub struct Grant {
     /// The endpoints that the token grants access to.
     pub endpoints: Vec<EndpointPattern>,
     /// The endpoints for which the token has been revoked, although its patterns match them.
-    pub revoked: Vec<RevokedName>,
+    pub revoked: Vec<TokenName>,
     /// The token's ID (`jti` claim), which can be used to revoke it.
-    pub id: Option<RevokedName>,
+    pub id: Option<TokenName>,
     /// When the token was issued, in Unix seconds, or 0 if the token has no `iat` claim.
     pub issued: u64,
     /// The token's subject. All tokens with the same subject share one quota on a node.
-    pub subject: Option<RevokedName>,
+    pub subject: Option<TokenName>,
     /// The time remaining until the token expires. Zero if it has just expired.
     pub lasts: Duration,
     /// How long the token is still accepted after it expires, to allow for clock skew.
@@ -59,19 +62,19 @@ impl Grant {
     }
 
     /// Returns the token's issuer, or the name that stands for no issuer.
-    pub(crate) fn issuer(&self) -> RevokedName {
-        self.subject.as_ref().and_then(RevokedName::issuer).unwrap_or_else(RevokedName::no_issuer)
+    pub(crate) fn issuer(&self) -> TokenName {
+        self.subject.as_ref().and_then(TokenName::issuer).unwrap_or_else(TokenName::no_issuer)
     }
 
     /// Returns the issuer within which the subject names one user. The cluster issues both its
     /// signed tokens and its credentials, so they share their users.
-    pub(crate) fn realm(&self) -> RevokedName {
+    pub(crate) fn realm(&self) -> TokenName {
         let issuer = self.issuer();
-        if issuer.split().0 == CREDENTIAL_ISSUER { RevokedName::no_issuer() } else { issuer }
+        if issuer.split().0 == CREDENTIAL_ISSUER { TokenName::no_issuer() } else { issuer }
     }
 
     fn revokes(&self, endpoint: &EndpointId) -> bool {
-        !self.revoked.is_empty() && self.revoked.contains(&RevokedName::new(endpoint.as_str()))
+        !self.revoked.is_empty() && self.revoked.contains(&TokenName::new(endpoint.as_str()))
     }
 }
 

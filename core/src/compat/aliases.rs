@@ -1,5 +1,6 @@
 //! The former names of renamed types.
 
+pub use crate::access::auth::TokenName as RevokedName;
 pub use crate::basics::id::InstanceId as Boot;
 pub use crate::basics::unix_time as wall;
 pub use crate::basics::unix_time::UnixTime as Wall;

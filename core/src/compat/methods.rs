@@ -1,5 +1,6 @@
 //! The former names of renamed methods.
 
+use crate::access::auth::Revoked;
 use crate::protocols::tunnel::ClientHandshake;
 
 impl ClientHandshake {
@@ -7,6 +8,14 @@ impl ClientHandshake {
     #[deprecated(note = "renamed to `read_capacity`")]
     pub fn room(&self) -> usize {
         self.read_capacity()
+    }
+}
+
+impl Revoked {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `name`")]
+    pub const fn word(self) -> &'static str {
+        self.name()
     }
 }
 

@@ -64,7 +64,7 @@ const READ_ONLY: &str = "~read-only";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::auth::RevokedName;
+    use crate::access::auth::TokenName;
     use crate::cluster::management::grants::with_issuer;
 
     #[test]
@@ -83,6 +83,6 @@ mod tests {
         };
         assert!(has_plain_names(with_issuer("alice"), "*"));
         assert!(!has_plain_names(with_issuer("alice"), "alice-*"));
-        assert!(!has_plain_names(RevokedName::new("alice"), "*"));
+        assert!(!has_plain_names(TokenName::new("alice"), "*"));
     }
 }

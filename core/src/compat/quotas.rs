@@ -3,7 +3,7 @@
 //! The released enums cannot name a tenant. They represent a tenant's limit by a [`Claim`] that
 //! pairs a token's quota with an endpoint, or an endpoint's quota with a token.
 
-use crate::access::auth::RevokedName;
+use crate::access::auth::TokenName;
 use crate::access::quotas::{
     Claim, LimitExceeded, Owner, Quota, QuotaDecision, QuotaRequest, RateKey, TenantLimit,
 };
@@ -123,7 +123,7 @@ fn encode_rate((key, amount): &(RateKey, Duration)) -> (Claim, Duration) {
     let (quota, owner) = match key.clone() {
         RateKey::Address(address) => (Quota::AddressRequests, Owner::Address(address)),
         RateKey::Token(subject) => (Quota::TokenRequests, Owner::Token(subject)),
-        RateKey::Tenant(name) => (Quota::EndpointRequests, Owner::Token(RevokedName::new(&name))),
+        RateKey::Tenant(name) => (Quota::EndpointRequests, Owner::Token(TokenName::new(&name))),
         RateKey::Endpoint(endpoint) => (Quota::EndpointRequests, Owner::Endpoint(endpoint)),
     };
     (Claim { quota, owner }, *amount)
@@ -154,7 +154,7 @@ mod tests {
     fn rate_keys_survive_conversion_and_keep_their_order() {
         let keys = [
             RateKey::Address([192, 0, 2, 1].into()),
-            RateKey::Token(RevokedName::new("alice")),
+            RateKey::Token(TokenName::new("alice")),
             RateKey::Tenant("alice".into()),
             RateKey::Endpoint("alice".parse().unwrap()),
         ];
@@ -170,7 +170,7 @@ mod tests {
         let node = |quota, owner| LimitExceeded::Node { claim: Claim { quota, owner }, excess: 3 };
         let tenant = |limit| LimitExceeded::Tenant { limit, endpoint: endpoint.clone() };
         for exceeded in [
-            node(Quota::TokenTunnels, Owner::Token(RevokedName::new("alice"))),
+            node(Quota::TokenTunnels, Owner::Token(TokenName::new("alice"))),
             node(Quota::EndpointTunnels, Owner::Endpoint(endpoint.clone())),
             tenant(TenantLimit::Tunnels),
             tenant(TenantLimit::Endpoints),

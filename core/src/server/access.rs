@@ -1,7 +1,7 @@
 //! The access that a verified token grants to a connection, and when that access expires.
 
 use crate::access::auth::principal::Principal;
-use crate::access::auth::{Grant, RevokedName};
+use crate::access::auth::{Grant, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -80,7 +80,7 @@ impl Access {
     }
 
     /// Returns the token's subject, which identifies its owner for quotas and revocation.
-    pub(super) fn subject(&self) -> Option<&RevokedName> {
+    pub(super) fn subject(&self) -> Option<&TokenName> {
         self.grant().subject.as_ref()
     }
 

@@ -5,7 +5,7 @@ use super::admit::{Admission, Admitted};
 use super::check::{Check, Decision};
 use super::message::{CallId, PendingCall};
 use super::shortcuts;
-use crate::access::auth::{Revocation, RevokedName, Token};
+use crate::access::auth::{Revocation, Token, TokenName};
 use crate::basics::id::InstanceId;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -178,7 +178,7 @@ pub(super) enum Inactivity {
 pub(super) enum Action {
     /// Choose a target for this call, report it with [`Connection::placed`], and start the call
     /// there. The second field is the subject of the caller's token, if tokens are rate limited.
-    Begin(Box<PendingCall>, Option<RevokedName>),
+    Begin(Box<PendingCall>, Option<TokenName>),
     /// Decide on a suspended request, and deliver the result with [`Connection::decided`].
     Check(Check),
     /// Log an event of a login.

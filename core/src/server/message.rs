@@ -13,7 +13,7 @@ use super::verifier::TokenCheck;
 use crate::access::auth::claims::TokenClaims;
 use crate::access::auth::index::Update;
 use crate::access::auth::principal::{Principal, TokenError};
-use crate::access::auth::{Revocation, RevokedName, Token};
+use crate::access::auth::{Revocation, Token, TokenName};
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::PasswordResult;
 use crate::access::login::Identity;
@@ -172,7 +172,7 @@ pub enum ToNode {
     /// The response to [`ToWorker::SurveyCredentials`]: the credentials of a worker's tunnels.
     CredentialsHeld(BTreeSet<String>),
     /// From the verifier: the issuers that the token rules name.
-    TrustedIssuers(BTreeSet<RevokedName>),
+    TrustedIssuers(BTreeSet<TokenName>),
     /// The new endpoint rules for the proxy port.
     Rules(Arc<Rules>),
     /// The digest of what a configuration key has loaded, or `None` if it has loaded nothing.

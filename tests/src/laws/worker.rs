@@ -11,7 +11,7 @@ use crate::choices::Choices;
 use crate::wires_of_host;
 use bytes::BytesMut;
 use http::Method;
-use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName, Token};
+use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, Token, TokenName};
 use pico_core::endpoints::{EndpointRules, PasswordCheck};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, Fault, Host as _, Input, Port};
@@ -380,7 +380,7 @@ impl Subject for Worker {
                 Said::Disconnect => ToWorker::Disconnect("a".parse().expect("a valid name")),
                 Said::Revoked => ToWorker::Revoked(Revocation {
                     of: Revoked::Endpoint,
-                    name: RevokedName::new("a"),
+                    name: TokenName::new("a"),
                     at: u32::MAX,
                     until: u32::MAX,
                 }),

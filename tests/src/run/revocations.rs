@@ -6,7 +6,7 @@ use crate::case::{Fault, Member, Role, Span};
 use core::time::Duration;
 use http::Method;
 use pico_core::Instant;
-use pico_core::auth::{Revocation, Revoked, RevokedName};
+use pico_core::auth::{Revocation, Revoked, TokenName};
 use pico_core::internal::records::{Kind, Record};
 use pico_core::internal::revocations::CLOCK_SKEW;
 use serde_json::Value;
@@ -209,9 +209,9 @@ fn revocation_path(agent: Member) -> String {
 /// Parses a subject's revocation in a response of the admin API.
 pub fn parse_revocation(json: &Value) -> Option<Revocation> {
     let time = |field: &str| u32::try_from(json[field].as_u64()?).ok();
-    let mut name = RevokedName::new(json["name"].as_str()?);
+    let mut name = TokenName::new(json["name"].as_str()?);
     if let Some(issuer) = json["issuer"].as_str() {
-        name = name.with_issuer(&RevokedName::new(issuer));
+        name = name.with_issuer(&TokenName::new(issuer));
     }
     Some(Revocation { of: Revoked::Subject, name, at: time("at")?, until: time("until")? })
 }

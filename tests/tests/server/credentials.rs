@@ -9,7 +9,7 @@ use crate::server::management_kit::{
     UNIX, backup, call, exchange, managed, ok, restore, send, set_clock,
 };
 use crate::server::mesh::Mesh;
-use pico_core::auth::{EndpointPattern, Grant, RevokedName};
+use pico_core::auth::{EndpointPattern, Grant, TokenName};
 use pico_core::event::Event;
 use pico_core::host::{Address, Host as _, Port};
 use pico_core::id::{InstanceId, WorkerId};
@@ -61,7 +61,7 @@ fn send_as(rig: &mut Rig, token: &str, line: &str, body: &str) -> At {
 fn sign(rig: &mut Rig, patterns: &[&str], issued: u64) {
     let grant = rig.grant.as_mut().unwrap();
     let endpoints = patterns.iter().map(|it| EndpointPattern::parse(it).unwrap()).collect();
-    *grant = Grant { endpoints, issued, id: Some(RevokedName::new("j")), ..grant.clone() };
+    *grant = Grant { endpoints, issued, id: Some(TokenName::new("j")), ..grant.clone() };
 }
 
 fn online(rig: &mut Rig, endpoint: &str, token: &str) -> Agent {

@@ -8,7 +8,7 @@
 
 use crate::server::revocations::{removal, request};
 use bytes::{Bytes, BytesMut};
-use pico_core::auth::{Revocation, Revoked, RevokedName};
+use pico_core::auth::{Revocation, Revoked, TokenName};
 use pico_core::gossip;
 use pico_core::host::{Action, Fault, Host as _, Input, Port};
 use pico_core::id::{ConnId, InstanceId, WorkerId};
@@ -56,7 +56,7 @@ fn gossip_settings(node: u16) -> gossip::Settings {
 }
 
 fn revocation(name: &str) -> Revocation {
-    Revocation { of: Revoked::Subject, name: RevokedName::new(name), at: 1, until: 1_000 }
+    Revocation { of: Revoked::Subject, name: TokenName::new(name), at: 1, until: 1_000 }
 }
 
 fn record(name: &str, value: Option<&[u8]>) -> Record {
@@ -279,11 +279,11 @@ fn issuer_scoped_revocation_is_widened_only_on_an_older_node() {
     net.start(2, Some(1));
     net.start_old(1);
     let mut scoped = revocation("ci");
-    scoped.name = scoped.name.with_issuer(&RevokedName::new("a"));
+    scoped.name = scoped.name.with_issuer(&TokenName::new("a"));
     net.handle(1, request(scoped.clone()));
     net.pass(SECOND * 3);
     let [seen] = &net.seen_by_old(1)[..] else { panic!("expected one entry") };
-    assert_eq!(seen.name, RevokedName::new("ci"));
+    assert_eq!(seen.name, TokenName::new("ci"));
     net.send_to_old(gossip::Input::Serve { endpoint: seen.entry(), upstreams: 1 });
     net.pass(SECOND * 3);
     for node in [1, 2] {

@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "helpers of tests are tests")]
 
 use crate::server::kit::{At, Rig};
-use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
+use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::event::Event;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
 use pico_core::id::{AskId, WorkerId};
@@ -20,7 +20,7 @@ use std::time::Duration;
 const NOW: u64 = 1_000;
 
 fn subject(name: &str, until: u32) -> Revocation {
-    Revocation { of: Revoked::Subject, name: RevokedName::new(name), at: 1, until }
+    Revocation { of: Revoked::Subject, name: TokenName::new(name), at: 1, until }
 }
 
 /// Returns the input for an operator's request to apply `revocation`.
@@ -30,7 +30,7 @@ pub(crate) fn request(revocation: Revocation) -> Input<Message> {
 
 /// Returns the input for an operator's request to remove the revocations of a subject.
 pub(crate) fn removal(subject: &str) -> Input<Message> {
-    edit(Edit::Remove(Revoked::Subject, RevokedName::new(subject)))
+    edit(Edit::Remove(Revoked::Subject, TokenName::new(subject)))
 }
 
 fn edit(edit: Edit) -> Input<Message> {
@@ -147,7 +147,7 @@ fn set_time(rig: &mut Rig, now: u64) {
 fn grant(name: &str, issuer: &str, issued: u64) -> Grant {
     Grant {
         endpoints: vec![EndpointPattern::parse("*").unwrap()],
-        subject: Some(RevokedName::new(name).with_issuer(&RevokedName::new(issuer))),
+        subject: Some(TokenName::new(name).with_issuer(&TokenName::new(issuer))),
         name: name.into(),
         issued,
         lasts: Duration::from_hours(1),

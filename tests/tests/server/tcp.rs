@@ -10,7 +10,7 @@ use crate::server::kit::stream_events::{GET, body, credit, fields};
 use crate::server::kit::{Agent, At, Cluster, Rig, data, instance_id};
 use http::{Method, StatusCode};
 use pico_core::Reason;
-use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
+use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules};
 use pico_core::head::ResponseHead;
 use pico_core::host::{Address, ConnectionInfo, Host as _, Port};
@@ -141,8 +141,8 @@ fn postgres_client_is_reset_unless_the_service_accepts_tls_in_time() {
 fn user(name: &str, issuer: &str, id: &str) -> Grant {
     Grant {
         endpoints: vec![EndpointPattern::parse("*").unwrap()],
-        id: Some(RevokedName::new(id)),
-        subject: Some(RevokedName::new(name).with_issuer(&RevokedName::new(issuer))),
+        id: Some(TokenName::new(id)),
+        subject: Some(TokenName::new(name).with_issuer(&TokenName::new(issuer))),
         name: name.into(),
         lasts: Duration::from_mins(10),
         ..Grant::default()
@@ -191,7 +191,7 @@ fn a_private_endpoint_admits_its_user_until_the_token_is_revoked() {
     assert_eq!(head.fields.get("x-pico-user"), None);
     agent.say(&mut rig, stream, switched());
     assert_eq!(rig.text(client), ESTABLISHED);
-    let name = RevokedName::new("laptop");
+    let name = TokenName::new("laptop");
     let revocation = Revocation { of: Revoked::Token, name, at: 1, until: u32::MAX };
     rig.write_to(Address::Node, Message::Node(ToNode::Revoked(revocation)));
     assert!(was_reset(&rig, client));

@@ -1,7 +1,7 @@
 //! What happens to a call in flight when its token expires or is revoked.
 
 use crate::server::kit::{Agent, Rig, data};
-use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
+use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::host::{Address, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{ToNode, ToWorker};
@@ -14,7 +14,7 @@ use std::time::Duration;
 fn grant(pattern: &str, lasts: u64) -> Grant {
     Grant {
         endpoints: vec![EndpointPattern::parse(pattern).expect("a pattern")],
-        id: Some(RevokedName::new("1")),
+        id: Some(TokenName::new("1")),
         lasts: Duration::from_secs(lasts),
         name: "ci".into(),
         ..Grant::default()
@@ -58,7 +58,7 @@ fn revocation_aborts_a_call_whose_token_has_expired() {
         (Revoked::Subject, "1", false),
         (Revoked::Endpoint, "b", false),
     ] {
-        let revocation = Revocation { of, name: RevokedName::new(name), at: 1, until: u32::MAX };
+        let revocation = Revocation { of, name: TokenName::new(name), at: 1, until: u32::MAX };
         let revoked = Message::Node(ToNode::Revoked(revocation));
         assert_eq!(aborts(|rig| rig.write_to(Address::Node, revoked)), expected, "{of:?} {name}");
     }

@@ -1,6 +1,6 @@
 //! The verifier's decisions on the tokens that a driver has checked.
 
-use pico_core::auth::{Revocation, Revoked, RevokedName, Token};
+use pico_core::auth::{Revocation, Revoked, Token, TokenName};
 use pico_core::host::{Action, Input, Port};
 use pico_core::id::WorkerId;
 use pico_core::internal::server::{ToVerifier, ToWorker};
@@ -30,7 +30,7 @@ fn verifier(stored: Vec<Revocation>) -> Verifier {
 
 fn revocation(of: Revoked, name: &str) -> Revocation {
     let at = u32::try_from(NOW).unwrap() - 100;
-    Revocation { of, name: RevokedName::new(name), at, until: at + 10_000 }
+    Revocation { of, name: TokenName::new(name), at, until: at + 10_000 }
 }
 
 fn claims(change: impl FnOnce(&mut TokenClaims)) -> TokenClaims {

@@ -6,7 +6,7 @@ use crate::server::http2::{frame, request};
 use crate::server::kit::Rig;
 use http::Method;
 use pico_core::Reason;
-use pico_core::auth::{EndpointPattern, Grant, RevokedName};
+use pico_core::auth::{EndpointPattern, Grant, TokenName};
 use pico_core::endpoints::{Authentication, PathPattern, Rule, Rules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
@@ -113,7 +113,7 @@ impl Guarded {
                 if matches!(way, "fixed" | "udp" | "passthrough") {
                     rule.authentication = Authentication::Public;
                 }
-                let (subject, lasts) = (Some(RevokedName::new("ann")), Duration::from_hours(1));
+                let (subject, lasts) = (Some(TokenName::new("ann")), Duration::from_hours(1));
                 grant = Some(Grant { endpoints: vec![all], subject, lasts, ..Grant::default() });
             }
         }

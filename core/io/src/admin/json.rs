@@ -202,7 +202,7 @@ object! {
 object! {
     /// One entry in the list of active revocations.
     Revocation from revocation: &auth::Revocation {
-        of: String = revocation.of.word().into(),
+        of: String = revocation.of.name().into(),
         name: String = revocation.name.without_issuer().text(),
         issuer: Option<String> = revocation.name.issuer().map(|issuer| issuer.text()),
         at: u32 = revocation.at,

@@ -9,7 +9,7 @@ use super::source::Source;
 use super::token::{self, ADMIN, ADMIN_READ};
 use jsonwebtoken::{Header, decode_header};
 use pico_core::Reason;
-use pico_core::auth::{EndpointPattern, Grant, Revoked, RevokedName, Token};
+use pico_core::auth::{EndpointPattern, Grant, Revoked, Token, TokenName};
 use pico_core::internal::management::CredentialError;
 use pico_core::internal::revocations::Index;
 use pico_core::internal::{ClaimsError, Principal, Role, TokenError, expiry_warning_period};
@@ -166,7 +166,7 @@ impl Policy {
         let unrevoked_id = |claims: &Claims| {
             let id = token_id(claims, token.as_bytes());
             revocations::check(revocations, claims, &id, occasion.now)?;
-            Ok(Some(RevokedName::new(&id)))
+            Ok(Some(TokenName::new(&id)))
         };
         if let Some((keys, audience)) = &self.own {
             match keys.verify(&header, token.as_bytes()) {

@@ -5,7 +5,7 @@ use super::source::{KEY_WAIT_TIMEOUT, WaitSlot};
 use super::{AuthPort, Fetch};
 use crate::log;
 use crate::parse::invite;
-use pico_core::auth::{RevokedName, Token};
+use pico_core::auth::{Token, TokenName};
 use pico_core::host::{App, Event, Input, Io, Port, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::Principal;
@@ -33,7 +33,7 @@ pub struct Verifier {
     /// Requests that are waiting for a key fetch, with their deadlines, in arrival order.
     waiting: VecDeque<(Instant, VerifyRequest)>,
     /// The issuers that were last reported to the control plane.
-    issuers: BTreeSet<RevokedName>,
+    issuers: BTreeSet<TokenName>,
     /// Rate limiters for logging refused tokens, one per port and category of refusal.
     log_throttles: BTreeMap<(Port, String), Throttle>,
 }
@@ -216,7 +216,7 @@ impl Verifier {
         }
         self.io.timers.set(Timer::Refresh, now + REFRESH_INTERVAL);
         let rules = self.known.iter().flat_map(|policy| policy.rules.iter());
-        let issuers: BTreeSet<_> = rules.map(|rule| RevokedName::new(&rule.issuer)).collect();
+        let issuers: BTreeSet<_> = rules.map(|rule| TokenName::new(&rule.issuer)).collect();
         if issuers != self.issuers {
             self.issuers.clone_from(&issuers);
             self.io.actions.push_back(ToNode::TrustedIssuers(issuers).send());

@@ -1,7 +1,7 @@
 //! The claims of a genuine token, and whether they are still valid (`spec/tokens.md`).
 
 use super::index::{CLOCK_SKEW, Index};
-use super::{EndpointPattern, Grant, Revoked, RevokedName};
+use super::{EndpointPattern, Grant, Revoked, TokenName};
 use crate::basics::prelude::*;
 
 /// What a token states about its holder. All times are in Unix seconds.
@@ -64,7 +64,7 @@ impl TokenClaims {
             return Err(ClaimsError::NotYetIssued);
         }
         let subject = self.subject.as_deref().or(self.id.as_deref());
-        let mut subject = RevokedName::new(subject.unwrap_or_default());
+        let mut subject = TokenName::new(subject.unwrap_or_default());
         // Two issuers may use the same name for different subjects.
         if let Some(issuer) = self.issuer_name() {
             subject = subject.with_issuer(&issuer);
@@ -72,7 +72,7 @@ impl TokenClaims {
         let grant = Grant {
             endpoints: self.endpoints.clone(),
             revoked: Vec::new(),
-            id: self.id.as_deref().map(RevokedName::new),
+            id: self.id.as_deref().map(TokenName::new),
             issued,
             subject: Some(subject),
             notice: Duration::from_secs(expiry_warning_period(self.issued.unwrap_or(now), expires)),
@@ -85,16 +85,16 @@ impl TokenClaims {
 
     /// Returns whether the token or its subject is revoked. Workers check revoked endpoints.
     pub fn find_revocation(&self, index: &Index, now: u64) -> Option<Revoked> {
-        let issuer = self.issuer_name().unwrap_or_else(RevokedName::no_issuer);
+        let issuer = self.issuer_name().unwrap_or_else(TokenName::no_issuer);
         let issued = self.issued.unwrap_or(0);
-        let is_revoked = |kind, name: RevokedName| {
+        let is_revoked = |kind, name: TokenName| {
             let names = [name.with_issuer(&issuer), name];
             names.iter().any(|name| index.revokes(kind, name, issued, now))
         };
-        if self.id.as_ref().is_some_and(|id| is_revoked(Revoked::Token, RevokedName::new(id))) {
+        if self.id.as_ref().is_some_and(|id| is_revoked(Revoked::Token, TokenName::new(id))) {
             return Some(Revoked::Token);
         }
-        for name in RevokedName::of_subject(self.subject.as_ref()?) {
+        for name in TokenName::of_subject(self.subject.as_ref()?) {
             if is_revoked(Revoked::Subject, name) {
                 return Some(Revoked::Subject);
             }
@@ -107,8 +107,8 @@ impl TokenClaims {
         self.subject.as_deref().unwrap_or_default().chars().take(NAME_MAX).collect()
     }
 
-    fn issuer_name(&self) -> Option<RevokedName> {
-        self.issuer.as_deref().filter(|issuer| !issuer.is_empty()).map(RevokedName::new)
+    fn issuer_name(&self) -> Option<TokenName> {
+        self.issuer.as_deref().filter(|issuer| !issuer.is_empty()).map(TokenName::new)
     }
 }
 

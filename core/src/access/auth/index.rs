@@ -1,7 +1,7 @@
 //! The revocations as the verifier and the workers use them: an index for lookups, and the updates
 //! that keep it current.
 
-use super::{Revocation, Revoked, RevokedName};
+use super::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 
 /// A set of revocations in which every operation takes logarithmic time.
@@ -42,15 +42,15 @@ impl Index {
     }
 
     /// Iterates over the names of the revoked endpoints that start with `prefix`.
-    pub(crate) fn endpoints_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &RevokedName> {
-        let first = Revocation::lasting(Revoked::Endpoint, RevokedName::new(prefix), 0, 0);
+    pub(crate) fn endpoints_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &TokenName> {
+        let first = Revocation::lasting(Revoked::Endpoint, TokenName::new(prefix), 0, 0);
         let rest = self.0.range(first..).take_while(|it| it.of == Revoked::Endpoint);
         rest.map(|it| &it.name).take_while(move |name| name.split().0.starts_with(prefix))
     }
 
     /// Returns whether a revocation of exactly this kind and name applies to a token that was
     /// issued at `issued`. All times are in Unix seconds.
-    pub fn revokes(&self, of: Revoked, name: &RevokedName, issued: u64, now: u64) -> bool {
+    pub fn revokes(&self, of: Revoked, name: &TokenName, issued: u64, now: u64) -> bool {
         let earliest = earliest_issue(issued, now);
         let latest = self.0.range(Revocation::named(of, name)).next_back();
         latest.is_some_and(|latest| of == Revoked::Token || earliest <= u64::from(latest.at))
@@ -86,7 +86,7 @@ mod tests {
 
     #[test]
     fn future_issue_time_does_not_evade_a_revocation() {
-        let name = RevokedName::new("ci");
+        let name = TokenName::new("ci");
         let revocation = |at| Revocation { of: Revoked::Subject, name: name.clone(), at, until: 9 };
         let mut index = Index::from(BTreeSet::from([revocation(500), revocation(1_000)]));
         for (issued, now, revoked) in [

@@ -16,7 +16,7 @@ pub struct Revocation {
     /// The kind of object that was revoked.
     pub of: Revoked,
     /// The token ID, subject or endpoint that was revoked.
-    pub name: RevokedName,
+    pub name: TokenName,
     /// The time of the revocation, in Unix seconds. Tokens issued later are not affected.
     pub at: u32,
     /// When the record can be discarded, in Unix seconds. Everything that it revokes has expired by
@@ -45,7 +45,7 @@ pub enum Revoked {
 ///
 /// A token ID or subject can be [limited to one issuer](Self::with_issuer).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct RevokedName(Arc<str>);
+pub struct TokenName(Arc<str>);
 
 impl Revocation {
     /// Encodes the revocation as a gossip directory entry.
@@ -81,7 +81,7 @@ impl Revocation {
     }
 
     /// Creates a revocation that starts at `at` and lasts for `seconds`.
-    pub(crate) fn lasting(of: Revoked, name: RevokedName, at: u32, seconds: u32) -> Self {
+    pub(crate) fn lasting(of: Revoked, name: TokenName, at: u32, seconds: u32) -> Self {
         let until = at.saturating_add(seconds);
         Self { of, name, at, until: if until == STAND_IN { u32::MAX } else { until } }
     }
@@ -104,7 +104,7 @@ impl Revocation {
     }
 
     /// Returns the range that holds all revocations of exactly this kind and name.
-    pub(crate) fn named(of: Revoked, name: &RevokedName) -> RangeInclusive<Self> {
+    pub(crate) fn named(of: Revoked, name: &TokenName) -> RangeInclusive<Self> {
         let bound = |time| Self { of, name: name.clone(), at: time, until: time };
         bound(0)..=bound(u32::MAX)
     }
@@ -112,7 +112,7 @@ impl Revocation {
     /// Returns `true` if the revocation closes a tunnel for `endpoint` that was authorized by
     /// `grant` (`None` for a tunnel without a token).
     pub fn ends(&self, endpoint: &EndpointId, grant: Option<&Grant>) -> bool {
-        let is_endpoint = || RevokedName::new(endpoint.as_str()) == self.name;
+        let is_endpoint = || TokenName::new(endpoint.as_str()) == self.name;
         match self.of {
             Revoked::Token | Revoked::Subject => grant.is_some_and(|one| self.revokes_token(one)),
             Revoked::Endpoint => grant.is_some_and(|one| self.is_newer(one)) && is_endpoint(),
@@ -122,13 +122,13 @@ impl Revocation {
 
     /// Returns whether the revocation invalidates a token for all endpoints.
     pub(crate) fn revokes_token(&self, grant: &Grant) -> bool {
-        let is = |name: &RevokedName| name.split().0 == self.name.split().0;
+        let is = |name: &TokenName| name.split().0 == self.name.split().0;
         let is_named = match self.of {
             Revoked::Token => grant.id.as_ref().is_some_and(is),
             // `name` may be truncated, and `subject` holds the ID of a token without a subject.
             Revoked::Subject if self.is_newer(grant) && !grant.name.is_empty() => {
                 grant.subject.as_ref().is_some_and(is)
-                    || RevokedName::of_subject(&grant.name).any(|it| is(&it))
+                    || TokenName::of_subject(&grant.name).any(|it| is(&it))
             }
             Revoked::Subject | Revoked::Endpoint | Revoked::Tunnels => false,
         };
@@ -149,7 +149,7 @@ impl Revocation {
             u32::from_str_radix(digits, 16).ok().filter(|_| digits.len() == 8)
         };
         let (at, until) = (time()?, time()?);
-        let name = RevokedName(parts.next()?.into());
+        let name = TokenName(parts.next()?.into());
         Some(Self { of, name, at, until })
     }
 }
@@ -173,7 +173,7 @@ impl Revoked {
     }
 
     /// Returns the name of this kind in the admin API and in logs.
-    pub const fn word(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Token => "token",
             Self::Subject => "subject",
@@ -183,7 +183,7 @@ impl Revoked {
     }
 }
 
-impl RevokedName {
+impl TokenName {
     /// Encodes `text`, escaping and truncating it as needed.
     pub fn new(text: &str) -> Self {
         let mut name = String::new();
@@ -291,7 +291,7 @@ mod tests {
 
     fn said(name: &str) -> Revocation {
         let (at, until) = (1_766_480_000, 4_102_444_800);
-        Revocation { of: Revoked::Subject, name: RevokedName::new(name), at, until }
+        Revocation { of: Revoked::Subject, name: TokenName::new(name), at, until }
     }
 
     #[test]
@@ -310,7 +310,7 @@ mod tests {
     #[test]
     fn record_key_keeps_the_issuer_but_the_gossip_entry_covers_all_issuers() {
         let mut scoped = said("ci@x");
-        scoped.name = scoped.name.with_issuer(&RevokedName::new("https://a"));
+        scoped.name = scoped.name.with_issuer(&TokenName::new("https://a"));
         assert_eq!(scoped.key(), "~.s.694a5880.f4865700.ci~40x@https~3a~2f~2fa");
         assert_eq!(Revocation::from_key(scoped.key().as_bytes()), Some(scoped.clone()));
         assert_eq!(scoped.name.text(), "ci@x of https://a");

@@ -126,7 +126,7 @@ fn per_token_claim(claim: &Claim) -> Option<Claim> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::access::auth::RevokedName;
+    use crate::access::auth::TokenName;
     use crate::access::quotas::Limit;
     use crate::basics::id::{ConnIds, Side};
 
@@ -137,7 +137,7 @@ mod tests {
         let (mut all, mut ids) = (Holdings::default(), ConnIds::new(Side::Accepted));
         let mut open = |all: &mut Holdings, token: &str, endpoint: &str| {
             let who = (WorkerId(0), ids.issue());
-            let claims = quotas.tunnel(&endpoint.parse().unwrap(), Some(&RevokedName::new(token)));
+            let claims = quotas.tunnel(&endpoint.parse().unwrap(), Some(&TokenName::new(token)));
             let exceeded = all.claim(who, claims, &quotas).err();
             (who, exceeded.map(|exceeded| exceeded.limit()))
         };

@@ -1,7 +1,7 @@
 //! The limits that can refuse a connection, tunnel or request.
 
 use super::{Claim, Quota, client_network};
-use crate::access::auth::RevokedName;
+use crate::access::auth::TokenName;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
 
@@ -95,7 +95,7 @@ pub enum RateKey {
     /// The requests from an IPv4 address, or from the /64 network of an IPv6 address.
     Address(IpAddr),
     /// The requests with the tokens of one subject.
-    Token(RevokedName),
+    Token(TokenName),
     /// The requests to all endpoints of the tenant with this name.
     Tenant(Arc<str>),
     /// The requests to one endpoint.

@@ -16,7 +16,7 @@ pub(crate) use limit::{Limit, LimitExceeded, RateKey, TenantLimit};
 pub(crate) use message::{QuotaDecision, QuotaRequest};
 pub(crate) use rates::{RateLimit, RateReceipt, Rates, Verdict};
 
-use crate::access::auth::RevokedName;
+use crate::access::auth::TokenName;
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
@@ -119,7 +119,7 @@ impl Quotas {
 
     /// Returns the quota units that a new tunnel for `endpoint` must reserve. `token` is the
     /// subject of the agent's token.
-    pub(crate) fn tunnel(&self, endpoint: &EndpointId, token: Option<&RevokedName>) -> Vec<Claim> {
+    pub(crate) fn tunnel(&self, endpoint: &EndpointId, token: Option<&TokenName>) -> Vec<Claim> {
         let by_token = |quota, owner| Some(Claim { quota, owner });
         let all = [
             by_token(Quota::EndpointTunnels, Owner::Endpoint(endpoint.clone())),
@@ -139,10 +139,10 @@ pub enum Owner {
     /// An IPv4 address, or the /64 network of an IPv6 address.
     Address(IpAddr),
     /// A token's subject. All tokens with the same subject share their quotas.
-    Token(RevokedName),
+    Token(TokenName),
     /// A token's subject paired with one endpoint. Used to count the distinct endpoints that a
     /// token serves.
-    TokenAt(RevokedName, EndpointId),
+    TokenAt(TokenName, EndpointId),
     /// An endpoint.
     Endpoint(EndpointId),
 }

@@ -5,7 +5,7 @@ use super::token::{self, Claims, ISSUER};
 use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
 use crate::access::auth::index::{Index, earliest_issue};
 use crate::access::auth::principal::{Principal, Role, TokenError};
-use crate::access::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
+use crate::access::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use crate::basics::port::Port;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -101,7 +101,7 @@ impl CredentialCheck<'_> {
         };
         Grant {
             endpoints: credential.endpoints.clone(),
-            id: Some(RevokedName::new(id)),
+            id: Some(TokenName::new(id)),
             issued: credential.issued,
             subject: Some(with_issuer(&tenant)),
             lasts: left_at(self.now),
@@ -130,8 +130,8 @@ impl From<CredentialError> for TokenError {
 /// Returns whether a credential's token, or its tenant as a subject, is revoked.
 pub(crate) fn is_revoked(index: &Index, tenant: &str, id: &str, issued: u64, now: u64) -> bool {
     [(Revoked::Token, id), (Revoked::Subject, tenant)].into_iter().any(|(of, name)| {
-        let plain = RevokedName::new(name);
-        let names = [with_issuer(name), plain.with_issuer(&RevokedName::no_issuer()), plain];
+        let plain = TokenName::new(name);
+        let names = [with_issuer(name), plain.with_issuer(&TokenName::no_issuer()), plain];
         names.iter().any(|name| index.revokes(of, name, issued, now))
     })
 }
@@ -183,8 +183,8 @@ pub(crate) fn owners(grant: &Grant) -> impl Iterator<Item = &str> {
 }
 
 /// Returns the name under which the ID or the subject of a credential is revoked.
-pub(crate) fn with_issuer(name: &str) -> RevokedName {
-    RevokedName::new(name).with_issuer(&RevokedName::new(ISSUER))
+pub(crate) fn with_issuer(name: &str) -> TokenName {
+    TokenName::new(name).with_issuer(&TokenName::new(ISSUER))
 }
 
 /// The age up to which an unknown credential may still arrive from another node. It covers a short

@@ -4,7 +4,7 @@ use super::scopes::allows_tenants;
 use super::{Caller, Operation, Request};
 use crate::access::auth::invite::contains_invite;
 use crate::access::auth::jwt::contains_jwt;
-use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
@@ -306,7 +306,7 @@ fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
             _ if disconnects => return Err(Reason::InvalidQuery),
             "token" => names.push((Revoked::Token, value)),
             // The hash that ends a truncated name depends on the letter case.
-            "subject" if value.contains('@') && RevokedName::new(&value).is_truncated() => {
+            "subject" if value.contains('@') && TokenName::new(&value).is_truncated() => {
                 names.push((Revoked::Subject, value.to_ascii_lowercase()));
             }
             "subject" => names.push((Revoked::Subject, value)),
@@ -318,8 +318,8 @@ fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
     let (&[(of, ref name)], 1..) = (&names[..], lasts) else { return Err(Reason::InvalidQuery) };
     let name = match issuer.as_deref() {
         Some(_) if !of.has_issuer() => return Err(Reason::InvalidQuery),
-        Some("*") | None => RevokedName::new(name),
-        Some(issuer) => RevokedName::new(name).with_issuer(&RevokedName::new(issuer)),
+        Some("*") | None => TokenName::new(name),
+        Some(issuer) => TokenName::new(name).with_issuer(&TokenName::new(issuer)),
     };
     if removes {
         return Ok(Route::Run(Operation::Revocations(Edit::Remove(of, name))));
@@ -358,7 +358,7 @@ mod tests {
         Status(Query, Option<String>),
         /// A revocation, and whether it is refused if it affects several issuers.
         Revoke(Revocation, bool),
-        Unrevoke(Revoked, RevokedName),
+        Unrevoke(Revoked, TokenName),
         TokenAsName,
     }
 
@@ -450,9 +450,9 @@ mod tests {
         let revoke = |of, name, lasts, issuer_omitted| {
             Ok(Parsed::Revoke(Revocation::lasting(of, name, 0, lasts), issuer_omitted))
         };
-        let ended = |of, name, lasts| revoke(of, RevokedName::new(name), lasts, of.has_issuer());
-        let name = RevokedName::new("a");
-        let scoped = name.with_issuer(&RevokedName::new("b"));
+        let ended = |of, name, lasts| revoke(of, TokenName::new(name), lasts, of.has_issuer());
+        let name = TokenName::new("a");
+        let scoped = name.with_issuer(&TokenName::new("b"));
         let removal = asked(Method::DELETE, "/revocations?token=a&issuer=b", "");
         assert_eq!(removal, Ok(Parsed::Unrevoke(Revoked::Token, scoped.clone())));
         for (target, expected) in [

@@ -4,7 +4,7 @@ use super::keys::{KeyId, digest};
 use super::site::Site;
 use super::{Keys, Settings, extension};
 use crate::access::auth::index::Index;
-use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::access::login::cookie::Cookie;
 use crate::access::login::{AllowList, Identity, wire};
 use crate::basics::prelude::*;
@@ -111,12 +111,12 @@ impl Session {
     }
 
     /// Iterates over the names by which `pico revoke subject` can end the session.
-    pub(crate) fn names(&self) -> impl Iterator<Item = RevokedName> {
+    pub(crate) fn names(&self) -> impl Iterator<Item = TokenName> {
         [&self.user.subject]
             .into_iter()
             .chain(self.user.emails())
             .chain(self.user.username())
-            .flat_map(|it| RevokedName::of_subject(it))
+            .flat_map(|it| TokenName::of_subject(it))
     }
 
     /// Returns whether a revocation in `index` applies to the session at the Unix time `now`.
@@ -133,10 +133,10 @@ impl Session {
             && self.targets(site, issuer).any(|it| it.0 == revocation.of && it.1 == revocation.name)
     }
 
-    fn targets(&self, site: &Site, issuer: &str) -> impl Iterator<Item = (Revoked, RevokedName)> {
-        let issuer = RevokedName::new(issuer);
+    fn targets(&self, site: &Site, issuer: &str) -> impl Iterator<Item = (Revoked, TokenName)> {
+        let issuer = TokenName::new(issuer);
         let subjects = self.names().flat_map(move |name| [name.with_issuer(&issuer), name]);
-        let endpoint = (Revoked::Endpoint, RevokedName::new(site.endpoint.as_str()));
+        let endpoint = (Revoked::Endpoint, TokenName::new(site.endpoint.as_str()));
         subjects.map(|name| (Revoked::Subject, name)).chain([endpoint])
     }
 

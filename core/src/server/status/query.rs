@@ -3,7 +3,7 @@
 use super::entries::{NodeEntry, TunnelEntry};
 use super::report::{ControlPlaneData, StatusReport, WorkerData};
 use super::{About, Format, Listing, Metrics, Query, listing};
-use crate::access::auth::RevokedName;
+use crate::access::auth::TokenName;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -24,7 +24,7 @@ pub struct StatusQuery {
     pub(in crate::server) tenant: Option<String>,
     pub(in crate::server) format: Format,
     /// For a revocation that names no issuer: the issuers of the tunnels that it would close.
-    pub(in crate::server) issuers: Option<BTreeSet<RevokedName>>,
+    pub(in crate::server) issuers: Option<BTreeSet<TokenName>>,
     pub(crate) workers: BTreeMap<WorkerId, WorkerData>,
     /// The control plane's part, and the number of worker parts to expect.
     pub(crate) node: Option<(ControlPlaneData, u16)>,

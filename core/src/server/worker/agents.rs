@@ -2,7 +2,7 @@
 
 use super::Worker;
 use super::connections::{Kind, QuotaState};
-use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::id::{ConnId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -110,7 +110,7 @@ impl Worker {
     }
 
     /// Returns the issuers of the tunnels that `revocation` would close.
-    pub(in crate::server) fn affected_issuers(&self, of: &Revocation) -> BTreeSet<RevokedName> {
+    pub(in crate::server) fn affected_issuers(&self, of: &Revocation) -> BTreeSet<TokenName> {
         let tunnels = self.authorizer.revoked_tunnels(&self.conns, of);
         tunnels.filter_map(AgentConnection::credentials).map(|it| it.2.grant().realm()).collect()
     }

@@ -3,7 +3,7 @@
 use super::Worker;
 use super::connections::{Entry, Kind};
 use super::pings::Pings;
-use crate::access::auth::RevokedName;
+use crate::access::auth::TokenName;
 use crate::basics::id::ConnId;
 use crate::basics::outbox::unpin;
 use crate::basics::prelude::*;
@@ -22,7 +22,7 @@ use crate::server::message::{CallId, PendingCall, ToNode, ToWorker};
 impl Worker {
     /// Starts a call, unless it is a client request that exceeds a rate limit. Retries do not count
     /// against rate limits. The call can wait for the control plane's receipt for earlier requests.
-    pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<RevokedName>) {
+    pub(super) fn begin_call(&mut self, pending: Box<PendingCall>, token: Option<TokenName>) {
         if self.role(pending.call.conn) == Some(Role::Client) && pending.tried.is_none() {
             self.charge_call(pending, token);
         } else {

@@ -1,7 +1,7 @@
 //! Rate limit enforcement in a worker.
 
 use super::Worker;
-use crate::access::auth::RevokedName;
+use crate::access::auth::TokenName;
 use crate::access::quotas::{Quota, RateKey, RateLimit, RateReceipt, Verdict};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
@@ -68,7 +68,7 @@ impl Worker {
 
     /// Starts a client's call if the rate limits of its token's subject, its endpoint and its
     /// tenant allow it.
-    pub(super) fn charge_call(&mut self, call: Box<PendingCall>, token: Option<RevokedName>) {
+    pub(super) fn charge_call(&mut self, call: Box<PendingCall>, token: Option<TokenName>) {
         let endpoint = &call.endpoint.id;
         let limits = [
             token.and_then(|subject| {

@@ -7,7 +7,7 @@ use super::kit::{ann, require_tokens, rules, settings_with, user};
 use crate::server::http2::{frame, headers};
 use crate::server::kit::Agent;
 use crate::server::management_kit::{self, ok};
-use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, RevokedName};
+use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::endpoints::{Access, EndpointRule, EndpointRules, Users};
 use pico_core::host::{ConnectionInfo, Port};
 use pico_core::http2::PREFACE;
@@ -348,7 +348,7 @@ fn change_of_a_managed_rule_closes_websockets() {
 
 #[test]
 fn revocation_ends_earlier_sessions_and_their_websockets_on_all_nodes() {
-    let name = RevokedName::new;
+    let name = TokenName::new;
     for (of, name, applies) in [
         (Revoked::Subject, name("id-Ann"), true),
         (Revoked::Subject, name("Ann@example.com"), true),

@@ -2,7 +2,7 @@
 
 use super::{CONNECT, WEBSOCKET, refusal, switched, with_header};
 use crate::server::kit::{Agent, At, Cluster, Rig, data};
-use pico_core::auth::{Revocation, Revoked, RevokedName};
+use pico_core::auth::{Revocation, Revoked, TokenName};
 use pico_core::host::{Address, Port};
 use pico_core::id::StreamId;
 use pico_core::internal::server::ToNode;
@@ -121,7 +121,7 @@ fn each_end_learns_why_its_call_has_ended() {
     assert_eq!(reset_reason(&c.heard(0, stream)), Some(Reason::NoUpstream));
     for code in ["no_upstream", "forbidden", "connection_lost"] {
         let (mut c, client, _) = across();
-        let name = RevokedName::new("a");
+        let name = TokenName::new("a");
         let disconnect = Revocation { of: Revoked::Tunnels, name, at: u32::MAX, until: u32::MAX };
         match code {
             "no_upstream" => c.nodes[1].lose(c.agents[0].1.at),

@@ -38,14 +38,14 @@ fn policy(text: &str) -> Policy {
     Policy { rules, sources, ..Policy::default() }
 }
 
-fn revocations(of: Revoked, name: RevokedName) -> Index {
+fn revocations(of: Revoked, name: TokenName) -> Index {
     BTreeSet::from([Revocation { of, name, at: NOW.try_into().unwrap(), until: u32::MAX }]).into()
 }
 
 #[test]
 fn a_revoked_subject_is_refused_whatever_form_its_claims_have() {
     let policy = policy(&rule("a", &key_set(), ""));
-    let index = revocations(Revoked::Subject, RevokedName::new("42"));
+    let index = revocations(Revoked::Subject, TokenName::new("42"));
     for (claims, valid) in [
         (json!({"sub": "42"}), false),
         (json!({"sub": 42, "iat": NOW}), false),
@@ -102,7 +102,7 @@ fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
         assert!(verify(json!({"sub": "other"}), &index).is_ok());
     }
     for (of, claim) in [(Revoked::Token, "jti"), (Revoked::Subject, "sub")] {
-        let index = revocations(of, RevokedName::new("x").with_issuer(&RevokedName::new("a")));
+        let index = revocations(of, TokenName::new("x").with_issuer(&TokenName::new("a")));
         assert!(verify(json!({claim: "x"}), &index).is_err());
         assert!(verify(json!({claim: "x", "iss": "b"}), &index).is_ok());
     }

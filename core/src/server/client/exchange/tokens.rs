@@ -2,7 +2,7 @@
 
 use super::Exchange;
 use super::admission::{Awaited, Halt};
-use crate::access::auth::{Revocation, RevokedName, Token};
+use crate::access::auth::{Revocation, Token, TokenName};
 use crate::access::quotas::{Owner, Quota};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -105,7 +105,7 @@ impl Exchange {
     }
 
     /// Returns the subject of the client's token, if there is a per-token rate limit.
-    pub(super) fn subject(&self, client: &Client) -> Option<RevokedName> {
+    pub(super) fn subject(&self, client: &Client) -> Option<TokenName> {
         client.config.quotas.get(Quota::TokenRequests)?;
         self.request.token.as_ref()?.access()?.subject().cloned()
     }

@@ -1,7 +1,7 @@
 //! The list of revocations that a node enforces.
 
 use crate::access::auth::index::{Change, Index};
-use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::server::status::{Listing, Paging, listing};
 use core::ops::Bound;
@@ -76,7 +76,7 @@ impl List {
 
     /// Returns all revocations of this kind and name, including expired ones. The letter case of an
     /// address does not count.
-    pub(super) fn named(&self, of: Revoked, name: &RevokedName) -> Vec<Revocation> {
+    pub(super) fn named(&self, of: Revoked, name: &TokenName) -> Vec<Revocation> {
         let sets = [self.expired.all(), self.active.all()].into_iter();
         if of == Revoked::Subject && name.text().contains('@') {
             let folded = name.folded();

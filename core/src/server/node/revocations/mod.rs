@@ -9,7 +9,7 @@ pub use requests::Edit;
 pub(super) use requests::Requested;
 
 use crate::access::auth::index::{Change, Update};
-use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::records::{self, Kind, Record};
@@ -33,11 +33,11 @@ pub(super) struct Revocations {
     /// Whether the node has warned that the list is filling up.
     warned: bool,
     /// The issuers that this node's token rules name.
-    trusted_issuers: BTreeSet<RevokedName>,
+    trusted_issuers: BTreeSet<TokenName>,
     /// The ports that require tokens.
     token_ports: Vec<Port>,
     /// The issuer of the login provider, if the node has one.
-    login_issuer: Option<RevokedName>,
+    login_issuer: Option<TokenName>,
     actions: VecDeque<Action>,
 }
 
@@ -52,7 +52,7 @@ pub(super) enum Input {
     /// extended one to a later time. A removal takes precedence.
     Import(Revocation),
     /// The issuers that the token rules name.
-    Issuers(BTreeSet<RevokedName>),
+    Issuers(BTreeSet<TokenName>),
 }
 
 /// An action of [`Revocations`].
@@ -71,7 +71,7 @@ impl Revocations {
         token_ports: Vec<Port>,
         login: Option<&crate::server::login::Settings>,
     ) -> Self {
-        let login_issuer = login.map(|login| RevokedName::new(&login.issuer));
+        let login_issuer = login.map(|login| TokenName::new(&login.issuer));
         Self { token_ports, login_issuer, ..Self::default() }
     }
 
@@ -128,7 +128,7 @@ impl Revocations {
         if is_joining || !self.list.contains(revocation) {
             return;
         }
-        let (what, name) = (revocation.of.word(), revocation.name.text());
+        let (what, name) = (revocation.of.name(), revocation.name.text());
         if revocation.of == Revoked::Tunnels {
             self.actions.extend(name.parse().map(Action::Disconnect));
         }
@@ -138,7 +138,7 @@ impl Revocations {
     fn lift(&mut self, revocation: &Revocation) {
         if self.list.remove(revocation) {
             self.publish(revocation);
-            let (what, name) = (revocation.of.word(), revocation.name.text());
+            let (what, name) = (revocation.of.name(), revocation.name.text());
             self.actions.push_back(Action::Event(Event::RevocationRemoved { what, name }));
         }
     }

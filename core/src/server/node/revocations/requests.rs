@@ -3,7 +3,7 @@
 use super::Revocations;
 use super::legacy::older_nodes;
 use super::list::REVOCATIONS_MAX;
-use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, RevokedName};
+use crate::access::auth::{CREDENTIAL_ISSUER, Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
@@ -28,10 +28,10 @@ pub enum Edit {
         /// The number of this node's tunnels that the revocation closes.
         tunnels: usize,
         /// The issuers of those tunnels, if the operator has named none. Several are an error.
-        issuers: BTreeSet<RevokedName>,
+        issuers: BTreeSet<TokenName>,
     },
     /// Remove all revocations of exactly this kind and name.
-    Remove(Revoked, RevokedName),
+    Remove(Revoked, TokenName),
 }
 
 /// A change that has been made.
@@ -62,7 +62,7 @@ impl Node {
             Edit::Add { revocation, .. } => ("revoke", revocation.of, &revocation.name),
             Edit::Remove(of, name) => ("unrevoke", *of, name),
         };
-        let object = format!("{} {}", of.word(), name.without_issuer().text());
+        let object = format!("{} {}", of.name(), name.without_issuer().text());
         let before = self.records.summary();
         match self.revocations.edit(edit, &mut self.records) {
             Ok(requested) => {
@@ -148,7 +148,7 @@ impl Node {
                 let skew = worst.map(|it| it.describe() + "; synchronize the clocks");
                 receipt.warnings.add("clock_skew", skew);
                 receipt.unknown_issuer = revocation.name.issuer().is_some_and(|issuer| {
-                    let own = [RevokedName::no_issuer(), RevokedName::new(CREDENTIAL_ISSUER)];
+                    let own = [TokenName::no_issuer(), TokenName::new(CREDENTIAL_ISSUER)];
                     !own.iter().chain(trusted_issuers).chain(login_issuer).any(|it| *it == issuer)
                 });
                 let has_keys = token_ports.contains(&Port::Upstream);
@@ -246,8 +246,8 @@ fn refusal(reason: Reason, why: &str) -> Response {
 }
 
 /// Returns the response to a request that would close the tunnels of several issuers.
-fn ambiguous(issuers: &BTreeSet<RevokedName>) -> Response {
-    let names = issuers.iter().take(ISSUERS_NAMED).map(RevokedName::text);
+fn ambiguous(issuers: &BTreeSet<TokenName>) -> Response {
+    let names = issuers.iter().take(ISSUERS_NAMED).map(TokenName::text);
     let why = format!(
         "nothing was revoked, because tokens of {} issuers have this name ({}): choose one with \
          --issuer (the issuer parameter), or all with --issuer '*'",

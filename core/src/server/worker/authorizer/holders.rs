@@ -1,7 +1,7 @@
 //! An index of the connections that a revocation can affect, so that a worker need not scan all of
 //! its connections for each revocation.
 
-use crate::access::auth::{Grant, Revocation, Revoked, RevokedName};
+use crate::access::auth::{Grant, Revocation, Revoked, TokenName};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
@@ -39,7 +39,7 @@ enum Key {
 }
 
 impl Key {
-    fn name(name: &RevokedName) -> Self {
+    fn name(name: &TokenName) -> Self {
         Self::Name(fnv1a(name.split().0.as_bytes()))
     }
 
@@ -48,7 +48,7 @@ impl Key {
     }
 
     fn of_token(grant: &Grant) -> impl Iterator<Item = Self> {
-        let subject = RevokedName::of_subject(&grant.name).map(|name| Self::name(&name));
+        let subject = TokenName::of_subject(&grant.name).map(|name| Self::name(&name));
         grant.id.iter().chain(&grant.subject).map(Self::name).chain(subject)
     }
 }
@@ -58,7 +58,7 @@ impl Holders {
     pub(super) fn set_tunnel(&mut self, conn: ConnId, endpoint: &EndpointId, grant: &Grant) {
         self.remove_keys(conn);
         self.add_tunnel(conn, endpoint);
-        let endpoint = Key::name(&RevokedName::new(endpoint.as_str()));
+        let endpoint = Key::name(&TokenName::new(endpoint.as_str()));
         Key::of_token(grant).chain([endpoint]).for_each(|key| self.insert(conn, key));
     }
 
@@ -78,7 +78,7 @@ impl Holders {
             self.insert(conn, if is_only { Key::owner(first) } else { Key::AnyOwner });
         }
         let endpoint = match &grant.endpoints[..] {
-            [only] if only.is_single() => Key::name(&RevokedName::new(only.as_str())),
+            [only] if only.is_single() => Key::name(&TokenName::new(only.as_str())),
             _ => Key::AnyEndpoint,
         };
         Key::of_token(grant).chain([endpoint]).for_each(|key| self.insert(conn, key));
@@ -89,13 +89,13 @@ impl Holders {
         &mut self,
         conn: ConnId,
         endpoint: &EndpointId,
-        names: impl Iterator<Item = RevokedName>,
+        names: impl Iterator<Item = TokenName>,
     ) {
         self.sessions.insert(conn);
         if self.by_conn.get(&conn).is_some_and(|keys| keys.len() >= KEYS_MAX) {
             return self.insert(conn, Key::Any);
         }
-        for name in names.chain([RevokedName::new(endpoint.as_str())]) {
+        for name in names.chain([TokenName::new(endpoint.as_str())]) {
             self.insert(conn, Key::name(&name));
         }
     }
@@ -148,11 +148,11 @@ mod tests {
     #[test]
     fn revocation_lookup_finds_only_matching_connections_and_memory_is_bounded() {
         let grant = |number: usize| Grant {
-            id: Some(RevokedName::new(&number.to_string())),
+            id: Some(TokenName::new(&number.to_string())),
             ..Grant::default()
         };
         let revocation =
-            |name| Revocation { of: Revoked::Token, name: RevokedName::new(name), at: 0, until: 1 };
+            |name| Revocation { of: Revoked::Token, name: TokenName::new(name), at: 0, until: 1 };
         let (mut holders, mut ids) = (Holders::default(), ConnIds::new(Side::Accepted));
         let (tunnel, client) = (ids.issue(), ids.issue());
         for number in 0..100 {

@@ -11,7 +11,7 @@ mod tokens;
 use super::connections::{Connections, Kind};
 use crate::access::auth::index::Index;
 use crate::access::auth::principal::{Principal, TokenError};
-use crate::access::auth::{RevokedName, Token};
+use crate::access::auth::{Token, TokenName};
 use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult, Passwords, Progress};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
@@ -45,7 +45,7 @@ pub(super) struct Authorizer {
     postdated: Postdated,
     holders: Holders,
     /// The IDs of the credentials that were reported as used since the last survey.
-    reported: BTreeSet<RevokedName>,
+    reported: BTreeSet<TokenName>,
     /// Whether a credential with plain names has been presented.
     has_plain_names: bool,
 }

@@ -2,13 +2,13 @@
 
 use crate::access::auth::index::CLOCK_SKEW;
 use crate::access::auth::principal::Principal;
-use crate::access::auth::{Grant, Revocation, Revoked, RevokedName};
+use crate::access::auth::{Grant, Revocation, Revoked, TokenName};
 use crate::basics::prelude::*;
 
 /// Recent tokens whose issue time was in the future, by issuer, each with the time of its
 /// verification.
 #[derive(Debug, Default)]
-pub(super) struct Postdated(BTreeMap<RevokedName, VecDeque<(u64, Arc<Principal>)>>);
+pub(super) struct Postdated(BTreeMap<TokenName, VecDeque<(u64, Arc<Principal>)>>);
 
 impl Postdated {
     /// Moves the time of a revocation forward so that it covers the tokens that were presented

@@ -6,7 +6,7 @@
 
 use super::{Authorizer, Context};
 use crate::access::auth::index::{Change, Update};
-use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::server::access::Access;
 use crate::server::connection::Connection;
 use crate::server::message::{Enforced, ToNode};
@@ -21,7 +21,7 @@ impl Authorizer {
         }
         let mut endpoints = of.token_endpoints();
         endpoints.retain(|endpoint| {
-            let name = RevokedName::new(endpoint.as_str());
+            let name = TokenName::new(endpoint.as_str());
             self.revoked.revokes(Revoked::Endpoint, &name, access.grant().issued, now)
         });
         access.without(endpoints)

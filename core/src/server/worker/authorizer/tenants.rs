@@ -4,7 +4,7 @@
 use super::{Authorizer, Context};
 use crate::access::auth::index::CLOCK_SKEW;
 use crate::access::auth::principal::Principal;
-use crate::access::auth::{Revocation, Revoked, RevokedName};
+use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
@@ -147,7 +147,7 @@ impl Authorizer {
                 let id = grant
                     .subject
                     .as_ref()
-                    .and_then(RevokedName::issuer)
+                    .and_then(TokenName::issuer)
                     .map_or_else(|| id.clone(), |issuer| id.with_issuer(&issuer));
                 let lasts = seconds(grant.lasts.as_secs().saturating_add(2 * CLOCK_SKEW));
                 let revocation = Revocation::lasting(Revoked::Token, id, seconds(deleted), lasts);
