@@ -440,8 +440,10 @@
   killed-by: { tests: [ws::machine, ws::oracle] }
 - name: masking-key-is-reused
   file: core/src/protocols/ws/masking_keys.rs
-  find: "self.generated += 1;\n        rng.word()"
-  replace: rng.clone().word()
+  find: |-
+    self.generated += 1;
+            rng.next_u32()
+  replace: rng.clone().next_u32()
   killed-by: { tests: [ws::machine] }
 - name: mask-offset-restarts-with-each-segment
   file: core/src/protocols/ws/codec.rs

@@ -51,8 +51,8 @@ impl Stage {
         let mut ids = ConnIds::new(Side::Accepted);
         let (up, client) = (ids.issue(), ids.issue());
         let limits = Arc::new(Limits::default());
-        let mut dice = Seed::from_u64(2).roll();
-        let (head, _) = ws::handshake::request(&mut dice, "pico", "/pico/v1/listener/bench");
+        let mut rng = Seed::from_u64(2).into_rng();
+        let (head, _) = ws::handshake::request(&mut rng, "pico", "/pico/v1/listener/bench");
         let mut http = client::Machine::new(NOW, Arc::clone(&limits));
         http.handle(NOW, client::Input::Request { head, end: false, upgrade: true });
         let asked: Vec<u8> = http.outbox().pieces().flatten().copied().collect();

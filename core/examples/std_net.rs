@@ -89,7 +89,7 @@ impl Node {
     fn new(state_file: Option<StateFile>) -> Result<Self, Box<dyn Error>> {
         let (gossip_tcp, gossip_udp) = bind_gossip_port()?;
         let name = NodeId::parse(b"node-1")?;
-        let instance = InstanceId(random_seed().roll().long().max(1));
+        let instance = InstanceId(random_seed().into_rng().next_u64().max(1));
         let generation = since_epoch().as_millis().try_into()?;
         let gossip = gossip::Settings::new(name, instance, gossip_udp.local_addr()?, generation);
 
@@ -106,12 +106,12 @@ impl Node {
         let verifier = Verifier::new(Instant::ZERO, &mut control_plane);
         let worker = Worker::new(Instant::ZERO, WorkerId(0), &config, &seed);
 
-        let mut random = random_seed().roll();
+        let mut random = random_seed().into_rng();
         let mut node = Self {
             control_plane: SocketDriver::new(control_plane),
             worker: SocketDriver::new(worker),
             verifier: SocketDriver::new(verifier),
-            admin_token: format!("{:016x}{:016x}", random.long(), random.long()),
+            admin_token: format!("{:016x}{:016x}", random.next_u64(), random.next_u64()),
             state_file,
         };
         gossip_udp.set_nonblocking(true)?;

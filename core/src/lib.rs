@@ -353,10 +353,10 @@ pub use limits::Limits;
 pub use machine::{Machine, Turn, settle};
 pub use outbox::Outbox;
 pub use reason::Reason;
-pub use seed::{Dice, Seed};
+pub use seed::{Rng, Seed};
 pub use time::{Instant, Monotonic};
 pub use timers::{Agenda, Timers};
 pub use unix_time::UnixTime;
 
 #[doc(hidden)]
-pub use compat::aliases::{Wall, note, wall};
+pub use compat::aliases::{Dice, Wall, note, wall};

@@ -9,7 +9,7 @@ use crate::draw::Draw as _;
 use crate::sometimes;
 use core::cell::RefCell;
 use core::time::Duration;
-use pico_core::Dice;
+use pico_core::Rng;
 use pico_core::internal::records::Record;
 use pico_io::state::{FileSystem, StateDir};
 use std::collections::{BTreeMap, VecDeque};
@@ -29,7 +29,7 @@ struct State {
     files: Vec<Contents>,
     queue: VecDeque<Operation>,
     fault: Option<DiskFault>,
-    dice: Dice,
+    rng: Rng,
 }
 
 /// The index of a file's contents.
@@ -67,9 +67,9 @@ pub struct File {
 
 impl Disk {
     /// Creates an empty disk.
-    pub fn new(dice: Dice) -> Self {
+    pub fn new(rng: Rng) -> Self {
         let (directories, files, queue) = (vec![BTreeMap::new()], Vec::new(), VecDeque::new());
-        Self(Rc::new(RefCell::new(State { directories, files, queue, fault: None, dice })))
+        Self(Rc::new(RefCell::new(State { directories, files, queue, fault: None, rng })))
     }
 
     /// Opens the state directory for a new process. This takes no time, and no fault affects it.
@@ -87,7 +87,7 @@ impl Disk {
 
     /// Returns the records that a node would recover if all unsynced writes were lost now.
     pub fn durable_records(&self) -> Vec<Record> {
-        let (state, copy) = (self.0.borrow(), Self::new(pico_core::Seed::from_u64(0).roll()));
+        let (state, copy) = (self.0.borrow(), Self::new(pico_core::Seed::from_u64(0).into_rng()));
         for (path, inode) in &state.directories[0] {
             let cached = state.files[*inode].durable.clone();
             let mut copy = copy.0.borrow_mut();
@@ -112,7 +112,7 @@ impl Disk {
             (true, false) => SYNC_MAX,
             (false, _) => WRITE_MAX,
         };
-        Some(state.dice.span(longest / 10, longest))
+        Some(state.rng.span(longest / 10, longest))
     }
 
     /// Completes the next queued operation. Returns `false` if there is none.
@@ -147,13 +147,13 @@ impl Disk {
     /// Cuts the power. Each unsynced sector survives or not, and so does each of the latest changes
     /// to the directory.
     pub fn lose_power(&self) {
-        let State { directories, files, dice, .. } = &mut *self.0.borrow_mut();
-        *directories = vec![dice.pick(directories).clone()];
+        let State { directories, files, rng, .. } = &mut *self.0.borrow_mut();
+        *directories = vec![rng.pick(directories).clone()];
         for Contents { cached, durable, dirty } in files {
             for (mut offset, bytes) in dirty.drain(..) {
                 let (first, rest) = bytes.split_at(bytes.len().min(SECTOR - offset % SECTOR));
                 for sector in [first].into_iter().chain(rest.chunks(SECTOR)) {
-                    if dice.chance(1, 2) {
+                    if rng.chance(1, 2) {
                         write_at(durable, offset, sector);
                     } else {
                         sometimes!(WriteLost);
@@ -168,7 +168,7 @@ impl Disk {
     /// Queues an operation, unless the disk fails it.
     fn submit(&self, operation: Operation) -> io::Result<()> {
         let state = &mut *self.0.borrow_mut();
-        if state.fault == Some(DiskFault::Errors) && state.dice.chance(1, 4) {
+        if state.fault == Some(DiskFault::Errors) && state.rng.chance(1, 4) {
             sometimes!(DiskError);
             if let Operation::Sync(inode) = operation {
                 state.queue.push_back(Operation::FailedSync(inode));

@@ -2,9 +2,9 @@
 //! every platform.
 
 use core::time::Duration;
-use pico_core::Dice;
+use pico_core::Rng;
 
-/// Extends the RNG ([`Dice`]) with the distributions that simulations need.
+/// Extends [`Rng`] with the distributions that simulations need.
 pub trait Draw {
     /// Returns a random number below `bound`, or 0 if `bound` is 0.
     fn index(&mut self, bound: usize) -> usize;
@@ -34,7 +34,7 @@ pub trait Draw {
     }
 }
 
-impl Draw for Dice {
+impl Draw for Rng {
     fn index(&mut self, bound: usize) -> usize {
         usize::try_from(self.below(bound as u64)).expect("the bound is a usize")
     }

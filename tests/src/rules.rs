@@ -91,19 +91,19 @@ impl Rule {
             return Self::default();
         }
         let seed = Seed::from_u64(case.seed).fork_at("rules", version);
-        let mut dice = seed.fork_at("endpoint", endpoint as u64).roll();
+        let mut rng = seed.fork_at("endpoint", endpoint as u64).into_rng();
         let front = if case.shape.balancer { Role::Balancer } else { Role::Client };
         let addresses = [Member { role: front, at: 0 }.ip(), proxied_address(0)];
-        let network = dice.chance(1, 5).then(|| *dice.pick(&addresses));
-        let rule = Self { has_domain: dice.chance(2, 3), network, ..Self::default() };
-        if dice.chance(1, if case.shape.tcp { 2 } else { 12 }) {
+        let network = rng.chance(1, 5).then(|| *rng.pick(&addresses));
+        let rule = Self { has_domain: rng.chance(2, 3), network, ..Self::default() };
+        if rng.chance(1, if case.shape.tcp { 2 } else { 12 }) {
             return Self { passthrough: true, access: Access::Public, ..rule };
         }
-        let password = *dice.pick(&["one", "two"]);
+        let password = *rng.pick(&["one", "two"]);
         Self {
-            access: *dice.pick(&[Access::Token, Access::Public, Access::Basic(password)]),
-            limits_methods: dice.chance(1, 8),
-            limits_paths: dice.chance(1, 8),
+            access: *rng.pick(&[Access::Token, Access::Public, Access::Basic(password)]),
+            limits_methods: rng.chance(1, 8),
+            limits_paths: rng.chance(1, 8),
             ..rule
         }
     }
@@ -165,12 +165,9 @@ impl Rule {
 impl Visitor {
     /// Generates the visitor for a request in a case with rules.
     pub fn of(seed: &Seed, id: u64) -> Self {
-        let mut dice = seed.fork_at("visitor", id).roll();
+        let mut rng = seed.fork_at("visitor", id).into_rng();
         let logins = ["ann:one", "ann:two", "ann:one", "ann:two", PLAIN_USER, "eve:one"];
-        Self {
-            uses_domain: dice.chance(1, 3),
-            login: dice.chance(2, 5).then(|| *dice.pick(&logins)),
-        }
+        Self { uses_domain: rng.chance(1, 3), login: rng.chance(2, 5).then(|| *rng.pick(&logins)) }
     }
 }
 

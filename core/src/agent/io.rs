@@ -12,7 +12,7 @@ use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::timers::Agenda;
 use crate::basics::unix_time::UnixTime;
@@ -25,7 +25,7 @@ use crate::interface::log_event::LogEvent;
 pub(super) struct Io {
     pub(super) clock: Monotonic,
     pub(super) limits: Arc<Limits>,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     pub(super) names: Names,
     pub(super) timers: Agenda<Timer>,
     pub(super) events: Events,
@@ -139,12 +139,12 @@ pub(super) fn next_deadline(due: Option<Instant>, machine: Option<Instant>) -> O
 }
 
 impl Io {
-    pub(super) fn new(now: Instant, mut dice: Dice, limits: Arc<Limits>) -> Self {
+    pub(super) fn new(now: Instant, mut rng: Rng, limits: Arc<Limits>) -> Self {
         Self {
             clock: Monotonic::starting_at(now),
-            names: Names::new(dice.long(), limits.dial_timeout),
+            names: Names::new(rng.next_u64(), limits.dial_timeout),
             limits,
-            dice,
+            rng,
             timers: Agenda::new(),
             events: Events::default(),
             inspector: None,

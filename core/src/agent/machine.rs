@@ -91,7 +91,7 @@ impl Agent {
         limits: Arc<Limits>,
     ) -> Result<Self, SettingsError> {
         options.check()?;
-        let mut io = Io::new(now, seed.fork("agent").roll(), limits);
+        let mut io = Io::new(now, seed.fork("agent").into_rng(), limits);
         io.inspector = options.capture.map(|capture| capture.port);
         let mut agent = Self {
             listeners: Listeners::new(),

@@ -196,7 +196,7 @@ impl Uplinks {
 
     /// Returns the key by which nodes recognize the tunnels of a TCP listener.
     pub(super) fn resumption_key(&self, listener: ListenerKey) -> Secret {
-        Secret::generate(&mut self.seed.fork_at("resumption", listener.number()).roll())
+        Secret::generate(&mut self.seed.fork_at("resumption", listener.number()).into_rng())
     }
 
     /// Sets the deadline of a connection, replacing any previous one.
@@ -258,7 +258,7 @@ impl Uplinks {
         }
         let (now, limits) = (io.now(), Arc::clone(&io.limits));
         let handshake =
-            ClientHandshake::new(now, &mut io.dice, &self.authority, &target, &more, limits);
+            ClientHandshake::new(now, &mut io.rng, &self.authority, &target, &more, limits);
         uplink.due = Some(now + io.limits.handshake_timeout);
         uplink.token = self.token_generation;
         uplink.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake)));

@@ -4,6 +4,9 @@
 use rand_chacha::ChaCha8Rng;
 use rand_core::{Rng as _, SeedableRng as _};
 
+#[doc(hidden)]
+pub use crate::compat::aliases::Dice;
+
 /// A 32-byte seed from which all of a state machine's randomness is derived.
 ///
 /// A machine [forks](Self::fork) a separate seed for each purpose, so that consuming an extra
@@ -47,16 +50,15 @@ impl Seed {
     }
 
     /// Converts the seed into a random number generator.
-    #[doc(alias = "into_rng")]
-    pub fn roll(self) -> Dice {
-        Dice(ChaCha8Rng::from_seed(self.0))
+    pub fn into_rng(self) -> Rng {
+        Rng(ChaCha8Rng::from_seed(self.0))
     }
 
-    /// Returns this seed's RNG, advanced as if [`Dice::word`] had been called `words` times.
-    pub(crate) fn rng_after(&self, words: u64) -> Dice {
-        let mut dice = self.clone().roll();
-        dice.0.set_word_pos(words.into());
-        dice
+    /// Returns this seed's RNG, advanced as if [`Rng::next_u32`] had been called `words` times.
+    pub(crate) fn rng_after(&self, words: u64) -> Rng {
+        let mut rng = self.clone().into_rng();
+        rng.0.set_word_pos(words.into());
+        rng
     }
 }
 
@@ -68,27 +70,24 @@ impl core::fmt::Debug for Seed {
 }
 
 /// A deterministic random number generator (RNG), based on `ChaCha8`.
-#[doc(alias = "Rng")]
 #[derive(Clone, Debug)]
-pub struct Dice(ChaCha8Rng);
+pub struct Rng(ChaCha8Rng);
 
-impl Dice {
+impl Rng {
     /// Returns a random `u32`.
-    #[doc(alias = "next_u32")]
-    pub fn word(&mut self) -> u32 {
+    pub fn next_u32(&mut self) -> u32 {
         self.0.next_u32()
     }
 
     /// Returns a random `u64`.
-    #[doc(alias = "next_u64")]
-    pub fn long(&mut self) -> u64 {
+    pub fn next_u64(&mut self) -> u64 {
         self.0.next_u64()
     }
 
     /// Returns a random number in `0..bound`, or 0 if `bound` is 0. The bias is less than `bound /
     /// 2^64`.
     pub fn below(&mut self, bound: u64) -> u64 {
-        let wide = u128::from(self.long()) * u128::from(bound);
+        let wide = u128::from(self.next_u64()) * u128::from(bound);
         u64::try_from(wide >> 64).expect("the high half of a 128-bit product fits 64 bits")
     }
 }

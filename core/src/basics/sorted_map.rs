@@ -371,7 +371,7 @@ mod tests {
     #[test]
     fn sorted_map_matches_a_btree_map_while_it_grows_and_shrinks() {
         for (seed, keys) in [3, 70, 200, 1_000].into_iter().enumerate() {
-            let mut rng = Seed::from_u64(seed.try_into().unwrap()).roll();
+            let mut rng = Seed::from_u64(seed.try_into().unwrap()).into_rng();
             let (mut map, mut model) = (SortedMap::new(), BTreeMap::new());
             for step in 0..8 * keys.max(100) {
                 let (key, other) = (rng.below(keys), rng.below(keys));

@@ -103,14 +103,14 @@ mod tests {
     #[test]
     fn stream_map_matches_a_btree_map_with_at_most_four_slots_per_stream() {
         for seed in 0..40 {
-            let mut dice = Seed::from_u64(seed).roll();
+            let mut rng = Seed::from_u64(seed).into_rng();
             let (mut map, mut model, mut next) =
                 (StreamMap::default(), BTreeMap::new(), [1_u64, 2]);
             for step in 0..1_000 {
-                let next = &mut next[usize::from(dice.below(20) < seed % 4)];
-                let id = StreamId(next.saturating_sub(dice.below(2 + seed)));
-                if dice.below(4) == 0 {
-                    *next += 2 + 2 * u64::from(dice.below(30) == 0);
+                let next = &mut next[usize::from(rng.below(20) < seed % 4)];
+                let id = StreamId(next.saturating_sub(rng.below(2 + seed)));
+                if rng.below(4) == 0 {
+                    *next += 2 + 2 * u64::from(rng.below(30) == 0);
                     map.insert(StreamId(*next), step);
                     model.insert(StreamId(*next), step);
                 } else {

@@ -1,6 +1,7 @@
 //! The former names of renamed methods.
 
 use crate::access::auth::Revoked;
+use crate::basics::seed::{Rng, Seed};
 use crate::protocols::tunnel::ClientHandshake;
 
 impl ClientHandshake {
@@ -16,6 +17,28 @@ impl Revoked {
     #[deprecated(note = "renamed to `name`")]
     pub const fn word(self) -> &'static str {
         self.name()
+    }
+}
+
+impl Rng {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `next_u32`")]
+    pub fn word(&mut self) -> u32 {
+        self.next_u32()
+    }
+
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `next_u64`")]
+    pub fn long(&mut self) -> u64 {
+        self.next_u64()
+    }
+}
+
+impl Seed {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `into_rng`")]
+    pub fn roll(self) -> Rng {
+        self.into_rng()
     }
 }
 

@@ -4,7 +4,7 @@ use super::peers::PeerHealth;
 use super::routes::{Target, Upstream};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, fnv1a};
+use crate::basics::seed::{Rng, fnv1a};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
@@ -213,7 +213,7 @@ pub fn choose(
     loads: &Loads,
     standing: impl Fn(InstanceId) -> Option<PeerHealth>,
     tried: Option<FailedAttempt>,
-    dice: &mut Dice,
+    rng: &mut Rng,
 ) -> Option<Upstream> {
     let health = |u: &Upstream| match u.place {
         Target::Tunnel { .. } if loads.is_degraded(u.place) => Some(PeerHealth::Suspect),
@@ -250,8 +250,8 @@ pub fn choose(
         return fits.next().copied();
     }
     let bound = u64::try_from(count).unwrap_or(u64::MAX);
-    let first = dice.below(bound);
-    let other = (first + 1 + dice.below(bound - 1)) % bound;
+    let first = rng.below(bound);
+    let other = (first + 1 + rng.below(bound - 1)) % bound;
     let nth = |at: u64| fits.clone().nth(usize::try_from(at).unwrap_or(0));
     let (first, other) = (nth(first)?, nth(other)?);
     Some(if is_less_loaded(other, first, loads) { *other } else { *first })

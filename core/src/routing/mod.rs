@@ -48,7 +48,7 @@
 //! let upstreams = routes.upstreams(&shop);
 //! let health = |_instance| Some(PeerHealth::Alive);
 //! let mut loads = Loads::new();
-//! let mut rng = Seed::from_u64(1).roll();
+//! let mut rng = Seed::from_u64(1).into_rng();
 //!
 //! // While the first call is in flight, the second goes to the other node.
 //! let first = choose(upstreams, &loads, health, None, &mut rng).unwrap();

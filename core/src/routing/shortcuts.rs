@@ -7,7 +7,7 @@ use super::outliers::Rank;
 use super::routes::{Routes, Target, Upstream};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::varint::{narrow, wide};
 
@@ -49,7 +49,7 @@ impl Routes {
         chosen: Upstream,
         loads: &Loads,
         rank: impl Fn(Target) -> Rank,
-        dice: &mut Dice,
+        rng: &mut Rng,
     ) -> Option<Target> {
         let all = self.substitutes(endpoint).iter();
         let all = all.filter_map(|&(target, holder)| {
@@ -67,7 +67,7 @@ impl Routes {
             all.filter(|target| !loads.is_degraded(*target) && rank(*target) < Rank::Ejected);
         let count = fit.clone().count();
         let best = if count > 1 {
-            let all = fit.cycle().skip(narrow(dice.below(wide(count)))).take(count);
+            let all = fit.cycle().skip(narrow(rng.below(wide(count)))).take(count);
             all.min_by_key(|target| loads.work(*target))
         } else {
             fit.next()

@@ -8,7 +8,7 @@ use core::time::Duration;
 use pico_core::internal::acme::{
     Action, Challenge, ExternalAccount, Input, Manager, Method, Options, Request, Wanted,
 };
-use pico_core::{Dice, Instant, Machine as _, Seed, UnixTime};
+use pico_core::{Instant, Machine as _, Rng, Seed, UnixTime};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The wall-clock time at which a simulation starts.
@@ -31,7 +31,7 @@ pub struct Cluster {
     pub loss: u64,
     /// The log of all nodes.
     pub log: Vec<String>,
-    pub(super) rng: Dice,
+    pub(super) rng: Rng,
     seed: Seed,
     nodes: Vec<Node>,
     wanted: Vec<Wanted>,
@@ -85,7 +85,7 @@ impl Cluster {
             command_time: 0,
             loss: 0,
             log: Vec::new(),
-            rng: seed.fork("network").roll(),
+            rng: seed.fork("network").into_rng(),
             seed,
             nodes: (0..nodes).map(|_| Node::default()).collect(),
             wanted: Vec::new(),
@@ -139,7 +139,7 @@ impl Cluster {
         let external = ExternalAccount { key_id: "id".into(), hmac_key: MAC_KEY.into() };
         options.external_account = self.ca.policy.needs_binding.then_some(external);
         node.manager =
-            Some(Manager::new(options, Box::new(FakeCrypto(seed.clone().roll())), &seed));
+            Some(Manager::new(options, Box::new(FakeCrypto(seed.clone().into_rng())), &seed));
         self.send(index, Input::UnixTime(UnixTime::from_unix(self.unix_time_of(index))));
         self.send(index, Input::Wanted(self.wanted.clone()));
         for record in self.nodes[index].replica.changes(&mut 0) {

@@ -3,13 +3,13 @@
 
 use pico_core::internal::acme::{Crypto, Leaf};
 use pico_core::seed::fnv1a;
-use pico_core::{Dice, UnixTime};
+use pico_core::{Rng, UnixTime};
 use serde::{Deserialize, Serialize};
 
 pub(super) const KEY_BYTES: usize = 8;
 
 /// A deterministic substitute for keys and signatures, which provides no security.
-pub struct FakeCrypto(pub Dice);
+pub struct FakeCrypto(pub Rng);
 
 /// A certificate. Its JSON form takes the place of the PEM chain.
 #[derive(Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub(crate) fn digest<const N: usize>(key: &[u8], data: &[u8]) -> [u8; N] {
 
 impl Crypto for FakeCrypto {
     fn generate_key(&mut self) -> Result<Vec<u8>, String> {
-        Ok(self.0.long().to_be_bytes().into())
+        Ok(self.0.next_u64().to_be_bytes().into())
     }
 
     fn public_key(&self, key: &[u8]) -> Result<[u8; 64], String> {

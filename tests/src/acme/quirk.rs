@@ -1,7 +1,7 @@
 //! Behaviors of real CAs and networks that the simulated CA can adopt.
 
 use crate::draw::Draw as _;
-use pico_core::Dice;
+use pico_core::Rng;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -36,7 +36,7 @@ impl Quirk {
     ];
 
     /// Returns a random set of quirks.
-    pub fn draw(dice: &mut Dice) -> BTreeSet<Self> {
-        Self::ALL.into_iter().filter(|_| dice.chance(1, 4)).collect()
+    pub fn draw(rng: &mut Rng) -> BTreeSet<Self> {
+        Self::ALL.into_iter().filter(|_| rng.chance(1, 4)).collect()
     }
 }

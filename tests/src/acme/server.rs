@@ -5,7 +5,7 @@ use super::{Ca, Quirk};
 use crate::draw::Draw as _;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
-use pico_core::Dice;
+use pico_core::Rng;
 use pico_core::host::{Action, App, Event, Input, Io, Raw};
 use pico_core::id::ConnId;
 use pico_core::internal::acme::{Challenge, Request};
@@ -23,7 +23,7 @@ pub struct CaServer {
     nodes: Vec<IpAddr>,
     validations: Vec<Validation>,
     unix_time: u64,
-    dice: Dice,
+    rng: Rng,
     io: Io<Self>,
 }
 
@@ -45,17 +45,17 @@ pub enum Timer {
 
 impl CaServer {
     /// Creates the CA for a cluster of `nodes`.
-    pub fn new(nodes: Vec<IpAddr>, quirks: BTreeSet<Quirk>, dice: Dice) -> Self {
+    pub fn new(nodes: Vec<IpAddr>, quirks: BTreeSet<Quirk>, rng: Rng) -> Self {
         let mut ca = Ca::default();
         ca.quirks = quirks;
         let (validations, unix_time, io) = Default::default();
-        Self { ca, nodes, validations, unix_time, dice, io }
+        Self { ca, nodes, validations, unix_time, rng, io }
     }
 
     fn respond(&mut self, conn: ConnId, (url, body): (String, Option<Vec<u8>>)) {
         let method = if body.is_some() { http::Method::POST } else { http::Method::GET };
         let request = Request { method, url, body: body.map(Into::into) };
-        let Self { ca, nodes, validations, dice, io, .. } = self;
+        let Self { ca, nodes, validations, rng, io, .. } = self;
         let delay =
             if ca.quirks.contains(&Quirk::SlowValidation) { SLOW_START } else { Duration::ZERO };
         let response = ca.respond(self.unix_time, &request, &mut |challenge| {
@@ -63,7 +63,7 @@ impl CaServer {
                 return known.result;
             }
             let mut untried = nodes.repeat(2);
-            untried.rotate_left(dice.index(nodes.len()));
+            untried.rotate_left(rng.index(nodes.len()));
             io.timers.set(Timer::Ask(validations.len()), io.clock.now() + delay);
             validations.push(Validation { challenge: challenge.clone(), untried, result: None });
             None

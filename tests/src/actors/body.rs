@@ -5,7 +5,7 @@ use super::plan::Body;
 use super::wire::chunk;
 use crate::draw::Draw as _;
 use core::time::Duration;
-use pico_core::Dice;
+use pico_core::Rng;
 
 /// Progress of writing one body.
 #[derive(Debug)]
@@ -60,7 +60,7 @@ impl BodyWriter {
     /// bytes for a given offset and length.
     pub(super) fn step(
         &mut self,
-        dice: &mut Dice,
+        rng: &mut Rng,
         content: impl Fn(usize, usize) -> Vec<u8>,
     ) -> Step {
         let Self { body, at, .. } = self;
@@ -80,7 +80,7 @@ impl BodyWriter {
             return Step::Pause(pause);
         }
         let most = (self.cut.unwrap_or(body.len) - *at).min(PIECE_MAX);
-        let bytes = content(*at, dice.piece(most.min(body.pace.until_pause(*at))));
+        let bytes = content(*at, rng.piece(most.min(body.pace.until_pause(*at))));
         *at += bytes.len();
         self.ended = *at == body.len && !body.chunked && self.cut.is_none();
         Step::Bytes(if body.chunked { chunk(&bytes) } else { bytes })

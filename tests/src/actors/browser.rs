@@ -8,13 +8,13 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::host::{Action, App, Event as Socket, Input, Io, Raw, Transport};
 use pico_core::id::ConnId;
-use pico_core::{Dice, Instant, Outbox, Seed};
+use pico_core::{Instant, Outbox, Rng, Seed};
 
 /// Starts a login or uses an earlier session at a fixed interval.
 #[derive(Debug)]
 pub struct Browsers {
     actor_clock: ActorClock,
-    dice: Dice,
+    rng: Rng,
     /// The proxy port of each node.
     nodes: Vec<SocketAddr>,
     transport: Transport,
@@ -89,10 +89,10 @@ impl Browsers {
     ) -> Self {
         let mut io = Io::default();
         io.timers.set(None, io.clock.advance(actor_clock.local()));
-        let (dice, until) = (seed.fork("browsers").roll(), actor_clock.local() + lasts);
+        let (rng, until) = (seed.fork("browsers").into_rng(), actor_clock.local() + lasts);
         Self {
             actor_clock,
-            dice,
+            rng,
             nodes,
             transport,
             until,
@@ -113,13 +113,13 @@ impl Browsers {
             return;
         }
         self.io.timers.set(None, now + INTERVAL);
-        let site = self.dice.index(SITES.len());
-        if self.sessions.is_empty() || self.dice.chance(1, 4) {
-            let (user, started) = (self.dice.index(USERS.len()), self.actor_clock.read(now));
+        let site = self.rng.index(SITES.len());
+        if self.sessions.is_empty() || self.rng.chance(1, 4) {
+            let (user, started) = (self.rng.index(USERS.len()), self.actor_clock.read(now));
             let browser = Browser { user, site, started, cookies: "theme=dark".into() };
             return self.send(browser, Step::Start, "/page");
         }
-        let (browser, since) = self.dice.pick(&self.sessions).clone();
+        let (browser, since) = self.rng.pick(&self.sessions).clone();
         self.send(browser, Step::Fetch(site, since), "/data");
     }
 
@@ -137,7 +137,7 @@ impl Browsers {
         let request = Some((browser, step, self.actor_clock.read(now)));
         let connection = Connection { request, reader: Reader::responses(), head: None };
         let conn = self.io.reserve(Raw::new(outbox), connection);
-        let to = *self.dice.pick(&self.nodes);
+        let to = *self.rng.pick(&self.nodes);
         self.io.actions.push_back(Action::Dial { conn, to, wire: self.transport });
         self.io.timers.set(Some(conn), now + GIVE_UP);
     }
@@ -194,7 +194,7 @@ impl Browsers {
                 // A node whose clock is far ahead sends the browser back to its page.
                 if target != "/page" {
                     let step =
-                        if self.dice.chance(1, 5) { Step::StolenTicket } else { Step::Finish };
+                        if self.rng.chance(1, 5) { Step::StolenTicket } else { Step::Finish };
                     self.send(browser, step, target);
                 }
             }

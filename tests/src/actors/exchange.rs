@@ -12,14 +12,14 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::id::ConnId;
-use pico_core::{Dice, Instant};
+use pico_core::{Instant, Rng};
 use std::rc::Rc;
 
 /// One request in flight. All times use the client's clock.
 #[derive(Debug)]
 pub(super) struct Exchange {
     pub(super) plan: Rc<Plan>,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     pub(super) due: Instant,
     pub(super) began: Instant,
     pub(super) before: usize,
@@ -56,11 +56,11 @@ pub(super) struct ConnInfo {
 }
 
 impl Exchange {
-    pub(super) fn new(plan: Rc<Plan>, dice: Dice, due: Instant, began: Instant) -> Self {
+    pub(super) fn new(plan: Rc<Plan>, rng: Rng, due: Instant, began: Instant) -> Self {
         let writing = BodyWriter::new(plan.request, plan.trailer());
         Self {
             plan,
-            dice,
+            rng,
             due,
             began,
             before: 0,
@@ -130,7 +130,7 @@ impl Exchange {
     /// Returns the next step in writing the request body.
     pub(super) fn step(&mut self) -> Step {
         let plan = &self.plan;
-        let step = self.writing.step(&mut self.dice, |at, len| plan.request_bytes(at, len));
+        let step = self.writing.step(&mut self.rng, |at, len| plan.request_bytes(at, len));
         if let Step::Bytes(bytes) = &step {
             self.put += bytes.len() as u64;
         }

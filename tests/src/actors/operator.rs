@@ -9,14 +9,14 @@ use core::time::Duration;
 use http::Method;
 use pico_core::host::{Action, App, Event as Socket, Input, Io, Raw, Transport};
 use pico_core::id::ConnId;
-use pico_core::{Dice, Instant, Outbox, Seed};
+use pico_core::{Instant, Outbox, Rng, Seed};
 use serde_json::Value;
 
 /// An operator that sends admin API requests at a fixed interval, without waiting for responses.
 #[derive(Debug)]
 pub struct Operator {
     actor_clock: ActorClock,
-    dice: Dice,
+    rng: Rng,
     /// Admin address and name of each node.
     nodes: Vec<(SocketAddr, String)>,
     /// The transport (plain TCP or TLS) for connections to the admin ports.
@@ -144,7 +144,7 @@ impl Operator {
         io.timers.set(Key::Ask, io.clock.advance(actor_clock.local()));
         Self {
             actor_clock,
-            dice: seed.fork("operator").roll(),
+            rng: seed.fork("operator").into_rng(),
             nodes,
             transport,
             token: None,
@@ -180,16 +180,16 @@ impl Operator {
             return;
         }
         self.io.timers.set(Key::Ask, now + self.every);
-        let to = self.dice.index(self.nodes.len());
+        let to = self.rng.index(self.nodes.len());
         // A cluster-wide query costs a connection to each node, so large clusters get fewer.
         let is_cluster_wide =
-            self.sends_cluster_queries && self.dice.chance(1, 2 + self.nodes.len() as u64);
+            self.sends_cluster_queries && self.rng.chance(1, 2 + self.nodes.len() as u64);
         let paths: &[&str] = if is_cluster_wide { &CLUSTER_PATHS } else { &PATHS };
-        let mut path = (*self.dice.pick(paths)).to_owned();
+        let mut path = (*self.rng.pick(paths)).to_owned();
         let mut about = None;
         let is_history = CLUSTER_PATHS[..HISTORY_PATHS].contains(&path.as_str());
-        if path.starts_with("/status/") && !is_history && self.dice.chance(1, 2) {
-            let other = self.dice.index(self.nodes.len() + 1);
+        if path.starts_with("/status/") && !is_history && self.rng.chance(1, 2) {
+            let other = self.rng.index(self.nodes.len() + 1);
             let name = self.nodes.get(other).map_or("nobody", |(_, name)| name);
             let mark = if path.contains('?') { '&' } else { '?' };
             path = format!("{path}{mark}node={name}");
@@ -200,7 +200,7 @@ impl Operator {
 
     fn attempt(&mut self, index: usize) {
         let Request { method, path, to, .. } = self.requests[index].0.clone();
-        let to = to.unwrap_or_else(|| self.dice.index(self.nodes.len()));
+        let to = to.unwrap_or_else(|| self.rng.index(self.nodes.len()));
         self.send(method, path, (to, None), Some(index));
     }
 

@@ -6,7 +6,7 @@ use crate::choices::keyed;
 use crate::draw::Draw as _;
 use crate::rules::Visitor;
 use core::time::Duration;
-use pico_core::{Dice, Seed};
+use pico_core::{Rng, Seed};
 use std::collections::BTreeSet;
 
 /// The script for one request and its response, derived from the workload's seed, its load and the
@@ -143,7 +143,8 @@ impl Plan {
         if load.kinds.is_empty() {
             return plan;
         }
-        let drawn = |kind: &Kind| seed.fork(&format!("{kind:?}")).roll().below(rarity(*kind)) == 0;
+        let drawn =
+            |kind: &Kind| seed.fork(&format!("{kind:?}")).into_rng().below(rarity(*kind)) == 0;
         let mut kinds: BTreeSet<Kind> = Kind::ALL.into_iter().filter(drawn).collect();
         for (kind, others) in EXCLUDES {
             if kinds.contains(&kind) {
@@ -160,37 +161,37 @@ impl Plan {
         let (first, then): (Vec<Kind>, Vec<Kind>) = kinds.iter().partition(|kind| first(kind));
         plan.kinds = kinds;
         for kind in first.into_iter().chain(then) {
-            let mut dice = seed.fork("details").fork(&format!("{kind:?}")).roll();
-            plan.apply_kind(kind, &mut dice, load.body_bytes);
+            let mut rng = seed.fork("details").fork(&format!("{kind:?}")).into_rng();
+            plan.apply_kind(kind, &mut rng, load.body_bytes);
         }
         plan
     }
 
     fn plain(seed: &Seed, id: u64, most: usize, endpoints: usize) -> Self {
-        let mut dice = seed.fork("plain").roll();
-        let method = *dice.pick(&["GET", "GET", "POST", "POST", "PUT", "DELETE", "HEAD"]);
-        let mut request = Body::draw(&mut seed.fork("request").roll(), most);
+        let mut rng = seed.fork("plain").into_rng();
+        let method = *rng.pick(&["GET", "GET", "POST", "POST", "PUT", "DELETE", "HEAD"]);
+        let mut request = Body::draw(&mut seed.fork("request").into_rng(), most);
         if !matches!(method, "POST" | "PUT") {
             request = Body { len: 0, chunked: false, ..request };
         }
-        let longest = *dice.pick(&[0, 0, 20, 400]);
-        let after_response = match dice.below(16) {
+        let longest = *rng.pick(&[0, 0, 20, 400]);
+        let after_response = match rng.below(16) {
             0 => AfterResponse::Leave,
             1 => AfterResponse::Announce,
             _ => AfterResponse::Keep,
         };
         Self {
             id,
-            endpoint: seed.fork("endpoint").roll().index(endpoints),
-            by_header: dice.chance(1, 3),
+            endpoint: seed.fork("endpoint").into_rng().index(endpoints),
+            by_header: rng.chance(1, 3),
             visitor: Visitor::default(),
-            own_id: dice.chance(1, 4),
+            own_id: rng.chance(1, 4),
             kinds: BTreeSet::new(),
             method,
             request,
-            status: *dice.pick(&[200, 200, 200, 201, 204, 404, 500]),
-            response: Body::draw(&mut seed.fork("response").roll(), most),
-            think: dice.span(Duration::ZERO, Duration::from_millis(longest)),
+            status: *rng.pick(&[200, 200, 200, 201, 204, 404, 500]),
+            response: Body::draw(&mut seed.fork("response").into_rng(), most),
+            think: rng.span(Duration::ZERO, Duration::from_millis(longest)),
             reads: Pace::STEADY,
             follow: 0,
             interim: 0,
@@ -198,39 +199,39 @@ impl Plan {
             eager: false,
             abort: None,
             cut: None,
-            aborts_with_reset: dice.chance(1, 2),
+            aborts_with_reset: rng.chance(1, 2),
             after_response,
-            last: dice.chance(1, 16),
+            last: rng.chance(1, 16),
         }
     }
 
     /// Adjusts the plan to add one special behavior, such as an upgrade or an abort.
-    fn apply_kind(&mut self, kind: Kind, dice: &mut Dice, most: usize) {
+    fn apply_kind(&mut self, kind: Kind, rng: &mut Rng, most: usize) {
         match kind {
             Kind::ClientAborts => {
-                let millis = *dice.pick(&[1, 30, 1000]);
-                let after = dice.span(Duration::ZERO, Duration::from_millis(millis));
-                self.abort = Some(Abort { after, bytes: dice.index(self.body_len() + 1) });
+                let millis = *rng.pick(&[1, 30, 1000]);
+                let after = rng.span(Duration::ZERO, Duration::from_millis(millis));
+                self.abort = Some(Abort { after, bytes: rng.index(self.body_len() + 1) });
             }
-            Kind::SlowWriter => self.request.pace = slow(dice, self.request.len),
-            Kind::SlowReader => self.reads = slow(dice, self.body_len()),
+            Kind::SlowWriter => self.request.pace = slow(rng, self.request.len),
+            Kind::SlowReader => self.reads = slow(rng, self.body_len()),
             Kind::Pipelined => {
-                self.follow = 1 + dice.index(4);
+                self.follow = 1 + rng.index(4);
                 (self.after_response, self.last) = (AfterResponse::Keep, false);
             }
             Kind::HalfClose => self.after_response = AfterResponse::Leave,
             Kind::Expects => {
                 if self.request.len == 0 {
                     self.method = "POST";
-                    self.request = Body { len: dice.piece(most.max(1)), ..self.request };
+                    self.request = Body { len: rng.piece(most.max(1)), ..self.request };
                 }
-                self.refuses = dice.chance(1, 5);
+                self.refuses = rng.chance(1, 5);
             }
-            Kind::Upgrade => self.upgrade(dice, most),
+            Kind::Upgrade => self.upgrade(rng, most),
             Kind::Events => {
-                let (every, count) = (dice.piece(300), 2 + dice.index(7));
-                let pause = dice.span(Duration::from_millis(500), Duration::from_secs(6));
-                let chunked = dice.chance(3, 4);
+                let (every, count) = (rng.piece(300), 2 + rng.index(7));
+                let pause = rng.span(Duration::from_millis(500), Duration::from_secs(6));
+                let chunked = rng.chance(3, 4);
                 let pace = Pace::new(every, pause);
                 self.response = Body { len: every * count, chunked, pace, ..self.response };
                 self.require_body();
@@ -240,34 +241,34 @@ impl Plan {
             | Kind::ServiceBabbles
             | Kind::ServiceHangs
             | Kind::Unauthorized => {}
-            Kind::Interim => self.interim = 1 + dice.index(3),
+            Kind::Interim => self.interim = 1 + rng.index(3),
             Kind::ServiceCuts => {
                 if !self.is_upgrade() {
                     self.require_body();
                     self.response.len = self.response.len.max(1);
                 }
-                self.cut = Some(dice.index(self.response.len));
+                self.cut = Some(rng.index(self.response.len));
             }
         }
     }
 
-    fn upgrade(&mut self, dice: &mut Dice, most: usize) {
-        self.refuses = dice.chance(1, 6);
+    fn upgrade(&mut self, rng: &mut Rng, most: usize) {
+        self.refuses = rng.chance(1, 6);
         self.method = "GET";
         if self.refuses {
             self.request = Body { len: 0, chunked: false, ..self.request };
             return;
         }
-        (self.request, self.response) = (Body::upgraded(dice, most), Body::upgraded(dice, most));
+        (self.request, self.response) = (Body::upgraded(rng, most), Body::upgraded(rng, most));
         self.status = 101;
-        self.eager = dice.chance(1, 4);
+        self.eager = rng.chance(1, 4);
         // After an upgrade, only a reset distinguishes an abort from a normal end.
         self.aborts_with_reset = true;
         // Make some upgraded streams last for seconds, so that they are still open when a graceful
         // shutdown starts.
-        if dice.chance(1, 4) {
-            let (parts, pause) = (2 + dice.index(7), Duration::from_millis(500));
-            let pause = dice.span(pause, Duration::from_secs(6));
+        if rng.chance(1, 4) {
+            let (parts, pause) = (2 + rng.index(7), Duration::from_millis(500));
+            let pause = rng.span(pause, Duration::from_secs(6));
             self.response.len = self.response.len.max(parts);
             self.response.pace = Pace::new(self.response.len.div_ceil(parts), pause);
         }
@@ -343,16 +344,16 @@ impl Plan {
 }
 
 impl Body {
-    fn draw(dice: &mut Dice, most: usize) -> Self {
-        let len = if most == 0 || dice.chance(1, 6) { 0 } else { dice.piece(most) };
-        let (chunked, trailer) = (dice.chance(1, 2), dice.chance(1, 4));
+    fn draw(rng: &mut Rng, most: usize) -> Self {
+        let len = if most == 0 || rng.chance(1, 6) { 0 } else { rng.piece(most) };
+        let (chunked, trailer) = (rng.chance(1, 2), rng.chance(1, 4));
         Self { len, chunked, trailer, pace: Pace::STEADY }
     }
 
     /// Generates the data that one side sends after an upgrade.
-    fn upgraded(dice: &mut Dice, most: usize) -> Self {
-        let Self { len, .. } = Self::draw(dice, most);
-        let pace = if dice.chance(1, 2) { slow(dice, len) } else { Pace::STEADY };
+    fn upgraded(rng: &mut Rng, most: usize) -> Self {
+        let Self { len, .. } = Self::draw(rng, most);
+        let pace = if rng.chance(1, 2) { slow(rng, len) } else { Pace::STEADY };
         Self { len, chunked: false, trailer: false, pace }
     }
 }
@@ -381,8 +382,8 @@ impl Kind {
 }
 
 /// Generates a schedule of up to about twenty pauses for a body of `len` bytes.
-fn slow(dice: &mut Dice, len: usize) -> Pace {
-    let most = *dice.pick(&[5, 50, 1000]);
-    let pause = dice.span(Duration::ZERO, Duration::from_millis(most));
-    Pace::new((len / (1 + dice.index(20))).max(1), pause)
+fn slow(rng: &mut Rng, len: usize) -> Pace {
+    let most = *rng.pick(&[5, 50, 1000]);
+    let pause = rng.span(Duration::ZERO, Duration::from_millis(most));
+    Pace::new((len / (1 + rng.index(20))).max(1), pause)
 }

@@ -48,9 +48,9 @@ impl Names {
             Self::Numbered => format!("endpoint-{node:04}-{number:06}"),
             Self::Drawn => {
                 let seed = Seed::from_u64(node as u64).fork_at("name", number as u64);
-                let mut dice = seed.roll();
+                let mut rng = seed.into_rng();
                 let mut letter =
-                    || char::from(b"abcdefghijklmnopqrstuvwxyz234567"[narrow(dice.below(32))]);
+                    || char::from(b"abcdefghijklmnopqrstuvwxyz234567"[narrow(rng.below(32))]);
                 (0..20).map(|_| letter()).collect()
             }
         }

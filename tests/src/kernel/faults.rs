@@ -149,8 +149,8 @@ impl Plan {
         });
         let most = if member.role == Role::Node { self.shape.clock_skew.0.as_secs() } else { 0 };
         let skew = (most > 0).then(|| {
-            let mut dice = Seed::from_u64(self.seed).fork("skew").fork(&member.name()).roll();
-            let ahead = dice.below(2 * most + 1).cast_signed() - most.cast_signed();
+            let mut rng = Seed::from_u64(self.seed).fork("skew").fork(&member.name()).into_rng();
+            let ahead = rng.below(2 * most + 1).cast_signed() - most.cast_signed();
             ClockError { from: Instant::ZERO, to: Instant::from_nanos(u64::MAX), ahead }
         });
         WallClock::new(wrong.chain(skew).collect())

@@ -190,7 +190,7 @@ impl World {
         process.machines.push(id);
         let (clock, restarts) = (process.clock, process.restarts);
         let seed = self.seed.fork(&process.member.name()).fork_at(name, restarts);
-        let mut rng = Rng::new(seed.fork("driver").roll().long());
+        let mut rng = Rng::new(seed.fork("driver").into_rng().next_u64());
         let host = make(&seed.fork("machine"), clock.local(self.now));
         let instance = ProcessInstance { process: location.process, restarts };
         let clocks = (clock, self.plan.wall_clock(process.member));
@@ -267,10 +267,10 @@ impl World {
         machine: MachineId,
         change: impl Fn(TransportFactory) -> TransportFactory,
     ) {
-        let mut dice = self.seed.fork_at("tls", machine.0 as u64).roll();
+        let mut rng = self.seed.fork_at("tls", machine.0 as u64).into_rng();
         let driver = &mut self.machines[machine.0].driver;
         driver.update_transports(&mut |transports| change(transports));
-        driver.set_tls_rng(Rng::new(dice.long()));
+        driver.set_tls_rng(Rng::new(rng.next_u64()));
     }
 
     /// Sets the DNS records of a host name, replacing any previous addresses.
@@ -368,8 +368,8 @@ impl World {
     }
 
     fn clock(&self, member: Member, instances: u64) -> Clock {
-        let mut dice = self.seed.fork(&member.name()).fork_at("clock", instances).roll();
-        Clock::new(dice.below(OFFSET_NANOS), self.plan.drift(member))
+        let mut rng = self.seed.fork(&member.name()).fork_at("clock", instances).into_rng();
+        Clock::new(rng.below(OFFSET_NANOS), self.plan.drift(member))
     }
 
     /// Processes one event. Returns whether the event was a driver turn.

@@ -38,7 +38,7 @@ use crate::hash::Hash;
 use bytes::BytesMut;
 use core::fmt::{self, Debug};
 use core::time::Duration;
-use pico_core::{Dice, Instant, Machine, Outbox, Seed};
+use pico_core::{Instant, Machine, Outbox, Rng, Seed};
 use play::Run;
 
 /// The test harness for one state machine. It simulates the machine's caller and peers.
@@ -208,9 +208,9 @@ impl fmt::Display for Violation {
 #[derive(Clone, Default)]
 struct Mode {
     /// The RNG that splits reads and writes into chunks. With `None`, they are not split.
-    chunk_rng: Option<Dice>,
+    chunk_rng: Option<Rng>,
     /// The RNG that adds extra ticks and steps the clock back. With `None`, the clock is exact.
-    tick_rng: Option<Dice>,
+    tick_rng: Option<Rng>,
 }
 
 /// Decodes a script from `bytes`, runs it, and returns the first violation of a law.
@@ -231,11 +231,11 @@ pub fn check<S: Subject>(bytes: &[u8]) -> Result<(), Box<Violation>> {
     }
     let play = |mode: Mode| Run::<S>::play(setup.clone(), &script, mode);
     let mut whole = play(Mode::default())?;
-    let chunk_rng = whole.could_split.then(|| seed.fork("cuts").roll());
+    let chunk_rng = whole.could_split.then(|| seed.fork("cuts").into_rng());
     let mut again = play(Mode { chunk_rng: chunk_rng.clone(), tick_rng: None })?;
     let cut =
         if chunk_rng.is_some() { Some(play(Mode { chunk_rng, tick_rng: None })?) } else { None };
-    let ticked = play(Mode { chunk_rng: None, tick_rng: Some(seed.fork("ticks").roll()) })?;
+    let ticked = play(Mode { chunk_rng: None, tick_rng: Some(seed.fork("ticks").into_rng()) })?;
     let describe = || script.iter().map(|m| format!("{m:?}")).collect();
     let broken = |law, detail| Err(Box::new(Violation { law, detail, script: describe() }));
     if let Some(at) =

@@ -7,7 +7,7 @@ use crate::draw::Draw as _;
 use crate::hash::Hash;
 use bytes::BytesMut;
 use core::time::Duration;
-use pico_core::{Dice, Instant, Machine};
+use pico_core::{Instant, Machine, Rng};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The start time of every script. It is far enough from zero for the clock to step back.
@@ -232,9 +232,9 @@ impl<S: Subject> Run<S> {
 
     /// Adds random ticks before `next`, if this run uses extra ticks.
     fn tick_between(&mut self, next: Instant) -> RunResult<()> {
-        let Some(dice) = self.mode.tick_rng.as_mut().filter(|_| self.eager) else { return Ok(()) };
+        let Some(rng) = self.mode.tick_rng.as_mut().filter(|_| self.eager) else { return Ok(()) };
         let gap = next.as_nanos() - self.now.as_nanos();
-        let mut early: Vec<u64> = (0..dice.below(4)).map(|_| dice.below(gap)).collect();
+        let mut early: Vec<u64> = (0..rng.below(4)).map(|_| rng.below(gap)).collect();
         early.sort_unstable();
         for gap in early {
             self.tick(self.now + Duration::from_nanos(gap))?;
@@ -274,9 +274,9 @@ impl<S: Subject> Run<S> {
     /// Returns `now`, or a slightly earlier time if this run steps the clock back.
     fn earlier(&mut self, now: Instant) -> Instant {
         match &mut self.mode.tick_rng {
-            Some(dice) => {
-                let back = *dice.pick(&[0, 1, 1_000_000_000]);
-                Instant::from_nanos(now.as_nanos() - dice.below(back + 1))
+            Some(rng) => {
+                let back = *rng.pick(&[0, 1, 1_000_000_000]);
+                Instant::from_nanos(now.as_nanos() - rng.below(back + 1))
             }
             None => now,
         }
@@ -310,7 +310,7 @@ impl<S: Subject> Run<S> {
 }
 
 /// Returns the size of the next chunk of `len` pending bytes.
-fn piece(chunk_rng: &mut Option<Dice>, len: usize) -> usize {
-    let Some(dice) = chunk_rng else { return len };
-    dice.piece(len)
+fn piece(chunk_rng: &mut Option<Rng>, len: usize) -> usize {
+    let Some(rng) = chunk_rng else { return len };
+    rng.piece(len)
 }

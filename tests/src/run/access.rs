@@ -16,7 +16,7 @@ use pico_core::internal::passwords::PasswordResult;
 use pico_core::internal::server::ToWorker;
 use pico_core::node::{DriverRequest, Message, NodeConfig};
 use pico_core::quotas::Quotas;
-use pico_core::{Dice, Instant, Seed};
+use pico_core::{Instant, Rng, Seed};
 use pico_io::run::prefaces;
 use pico_io::transport::stream::preface::{Passthrough, ProxyProtocol};
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub(super) struct RulePeriod {
 /// A part of a node's driver that applies rules: the password hasher or the passthrough preface.
 struct Delegate {
     io: Io<Self>,
-    dice: Dice,
+    rng: Rng,
     workers: u16,
     passthrough: Arc<Passthrough>,
     /// The results of all password checks. The index of each is also the key of its timer.
@@ -61,7 +61,7 @@ impl App for Delegate {
         if let DriverRequest::PassthroughRules(snapshot) = message {
             self.passthrough.set_rules(&snapshot.rules);
         } else if let DriverRequest::CheckPassword(check) = message {
-            let done = self.io.clock.now() + self.dice.span(Duration::ZERO, HASH_TIME_MAX);
+            let done = self.io.clock.now() + self.rng.span(Duration::ZERO, HASH_TIME_MAX);
             self.io.timers.set(self.results.len(), done);
             self.results.push(check.result(rules::verify(&check)));
         }
@@ -124,7 +124,7 @@ impl Run {
             self.world.add_machine(location, &format!("{name}/{part}"), |seed: &Seed, _| {
                 Delegate {
                     io: Io::default(),
-                    dice: seed.clone().roll(),
+                    rng: seed.clone().into_rng(),
                     workers,
                     passthrough: Arc::clone(&passthrough),
                     results: Vec::new(),

@@ -19,7 +19,7 @@ impl Run {
     pub(super) fn add_ca(&mut self, process: ProcessId, name: &str) -> MachineId {
         let nodes = (0..self.case.shape.nodes).map(|at| Member { role: Role::Node, at }.ip());
         let quirks = self.case.shape.ca_quirks.clone();
-        let make = |seed: &Seed, _| CaServer::new(nodes.collect(), quirks, seed.clone().roll());
+        let make = |seed: &Seed, _| CaServer::new(nodes.collect(), quirks, seed.clone().into_rng());
         let machine =
             self.world.add_machine(Location { process, address: Address::Node }, name, make);
         self.world.listen(ca_address(), Port::Proxy, vec![machine]);
@@ -36,7 +36,8 @@ impl Run {
     ) {
         let seed = Seed::from_u64(self.case.seed).fork_at("acme", machines[0].0 as u64);
         let options = Options::new(format!("{ORIGIN}/directory"), self.node_name(name));
-        let manager = Manager::new(options, Box::new(FakeCrypto(seed.fork("keys").roll())), &seed);
+        let manager =
+            Manager::new(options, Box::new(FakeCrypto(seed.fork("keys").into_rng())), &seed);
         let names = Names {
             domains: DOMAINS.map(String::from).into(),
             has_public_ca: false,

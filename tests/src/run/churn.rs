@@ -39,10 +39,10 @@ impl Run {
     }
 
     fn change(&mut self, id: u64) {
-        let mut dice = Seed::from_u64(self.case.seed).fork_at("churn", id).roll();
-        let member = Member { role: Role::Node, at: dice.index(self.case.shape.nodes) };
-        let name = format!("endpoint-{}", dice.below(ENDPOINTS));
-        let upstreams = u32::try_from(dice.below(4)).unwrap_or_default();
+        let mut rng = Seed::from_u64(self.case.seed).fork_at("churn", id).into_rng();
+        let member = Member { role: Role::Node, at: rng.index(self.case.shape.nodes) };
+        let name = format!("endpoint-{}", rng.below(ENDPOINTS));
+        let upstreams = u32::try_from(rng.below(4)).unwrap_or_default();
         self.serve(member, &name, upstreams);
     }
 

@@ -93,8 +93,8 @@ impl Run {
         if !self.case.shape.disk {
             return None;
         }
-        let dice = Seed::from_u64(self.case.seed).fork("disk").fork(&member.name()).roll();
-        let disk = self.disk(member).cloned().unwrap_or_else(|| Disk::new(dice));
+        let rng = Seed::from_u64(self.case.seed).fork("disk").fork(&member.name()).into_rng();
+        let disk = self.disk(member).cloned().unwrap_or_else(|| Disk::new(rng));
         let (dir, records) = disk.recover();
         sometimes!(RecordsRecovered if !records.is_empty());
         let faults = self.case.faults.iter().filter_map(|fault| {

@@ -6,12 +6,12 @@ use crate::draw::Draw as _;
 use bytes::BytesMut;
 use core::net::SocketAddr;
 use pico_core::gossip::wire::{Envelope, open};
-use pico_core::{Dice, Seed};
+use pico_core::{Rng, Seed};
 
 /// The intruder's RNG and the number of datagrams that it has sent.
 #[derive(Debug)]
 pub(super) struct Intruder {
-    dice: Dice,
+    rng: Rng,
     sent: u64,
 }
 
@@ -20,7 +20,7 @@ type Forged = (SocketAddr, SocketAddr, Vec<u8>);
 
 impl Intruder {
     pub(super) fn new(seed: &Seed) -> Self {
-        Self { dice: seed.fork("intruder").roll(), sent: 0 }
+        Self { rng: seed.fork("intruder").into_rng(), sent: 0 }
     }
 
     pub(super) const fn sent(&self) -> u64 {
@@ -61,24 +61,24 @@ impl Run {
     /// datagrams are therefore forged. A cluster with keys also rejects well-formed forgeries that
     /// use its cluster name.
     fn forge(&mut self, how: Intrusion, gossip_addr: SocketAddr) -> Option<Forged> {
-        let dice = &mut self.intruder.dice;
+        let rng = &mut self.intruder.rng;
         let captured = self.world.net().captured();
         if captured.is_empty() {
             return None;
         }
-        let sample = dice.pick(captured);
+        let sample = rng.pick(captured);
         Some(match how {
             Intrusion::Replay => {
                 // Half of the replays go to this node instead of the original recipient.
-                let to = if dice.chance(1, 2) { gossip_addr } else { sample.to };
+                let to = if rng.chance(1, 2) { gossip_addr } else { sample.to };
                 (sample.from, to, sample.bytes.to_vec())
             }
             Intrusion::Garbage => {
                 let mut bytes = sample.bytes.to_vec();
-                if dice.chance(1, 2) {
-                    bytes.truncate(dice.index(ENVELOPE));
+                if rng.chance(1, 2) {
+                    bytes.truncate(rng.index(ENVELOPE));
                 } else {
-                    bytes = (0..dice.index(1_400)).map(|_| byte(dice)).collect();
+                    bytes = (0..rng.index(1_400)).map(|_| byte(rng)).collect();
                     // Invalidate the version byte, so that the random bytes cannot parse as a
                     // message.
                     bytes.iter_mut().take(1).for_each(|first| *first |= 0x80);
@@ -100,7 +100,7 @@ impl Run {
             }
             Intrusion::Future => {
                 let mut bytes = sample.bytes.to_vec();
-                if dice.chance(1, 2) {
+                if rng.chance(1, 2) {
                     // Use an unknown protocol version.
                     bytes.iter_mut().take(1).for_each(|version| *version = 2);
                 } else {
@@ -108,9 +108,9 @@ impl Run {
                     // unknown type.
                     let (envelope, _) = open(&sample.bytes).ok()?;
                     bytes.truncate(envelope_bytes(&envelope));
-                    let len = dice.index(60);
+                    let len = rng.index(60);
                     bytes.extend([99, u8::try_from(len).expect("the length is below 60")]);
-                    bytes.extend((0..len).map(|_| byte(dice)));
+                    bytes.extend((0..len).map(|_| byte(rng)));
                 }
                 (sample.from, gossip_addr, bytes)
             }
@@ -118,8 +118,8 @@ impl Run {
     }
 }
 
-fn byte(dice: &mut Dice) -> u8 {
-    u8::try_from(dice.below(256)).expect("the value is below 256")
+fn byte(rng: &mut Rng) -> u8 {
+    u8::try_from(rng.below(256)).expect("the value is below 256")
 }
 
 /// Returns the encoded size of a gossip datagram's envelope, the header that precedes its messages.

@@ -14,12 +14,12 @@ use pico_core::id::{ConnId, WorkerId};
 use pico_core::internal::host::Recipient;
 use pico_core::internal::login::{Failure, Redemption};
 use pico_core::node::{DriverRequest, Message};
-use pico_core::{Dice, Seed};
+use pico_core::{Rng, Seed};
 
 /// Redeems codes at a provider that is sometimes unavailable, or slower than the node's timeout.
 struct ProviderClient {
     io: Io<Self>,
-    dice: Dice,
+    rng: Rng,
     /// All requests. The index of each is also the key of its timer.
     requests: Vec<Redemption>,
 }
@@ -42,8 +42,8 @@ impl App for ProviderClient {
         let Input::Letter(Message::Driver(DriverRequest::RedeemCode(request))) = input else {
             return;
         };
-        let most = Duration::from_secs(if self.dice.chance(1, 6) { 60 } else { 1 });
-        let done = self.io.clock.now() + self.dice.span(Duration::ZERO, most);
+        let most = Duration::from_secs(if self.rng.chance(1, 6) { 60 } else { 1 });
+        let done = self.io.clock.now() + self.rng.span(Duration::ZERO, most);
         self.io.timers.set(self.requests.len(), done);
         self.requests.push(*request);
     }
@@ -51,7 +51,7 @@ impl App for ProviderClient {
     fn act(&mut self, _: ConnId, _: Event) {}
 
     fn fire(&mut self, index: usize) {
-        let (request, is_down) = (&self.requests[index], self.dice.chance(1, 10));
+        let (request, is_down) = (&self.requests[index], self.rng.chance(1, 10));
         let result = if is_down { Err(Failure::Unavailable) } else { login::redeem(request) };
         self.io.actions.push_back(request.reply(result));
     }
@@ -70,7 +70,7 @@ impl Run {
             self.world.add_machine(location, &format!("{name}/login"), |seed: &Seed, _| {
                 ProviderClient {
                     io: Io::default(),
-                    dice: seed.clone().roll(),
+                    rng: seed.clone().into_rng(),
                     requests: Vec::new(),
                 }
             });

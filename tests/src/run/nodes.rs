@@ -147,7 +147,7 @@ impl Run {
         }
         let starts = self.instances.start_count(member) as u64;
         let seed = Seed::from_u64(self.case.seed).fork_at(&member.name(), starts);
-        InstanceId(seed.fork("boot").roll().long().max(1))
+        InstanceId(seed.fork("boot").into_rng().next_u64().max(1))
     }
 
     /// Returns the keys that encrypt traffic between nodes, or none if the case disables them. A

@@ -23,7 +23,7 @@ impl Query {
 impl Run {
     /// Returns the next request of the vendor for such a customer, or of the customer itself.
     pub(super) fn next_port_change(&self, number: u64) -> Request {
-        let mut dice = Seed::from_u64(self.case.seed).fork_at("ports", number).roll();
+        let mut rng = Seed::from_u64(self.case.seed).fork_at("ports", number).into_rng();
         let request = |method, path: String, body: Value| Request {
             method,
             path,
@@ -42,16 +42,15 @@ impl Run {
         }
         let credentials: Vec<_> =
             created.iter().filter(|it| it.body["token"].is_string()).collect();
-        if credentials.is_empty() || dice.chance(1, 5) {
+        if credentials.is_empty() || rng.chance(1, 5) {
             return request(Method::PUT, format!("/tenants/port{number}"), json!({"ports": 4}));
         }
-        let credential = &dice.pick(&credentials).body;
+        let credential = &rng.pick(&credentials).body;
         let name = credential["tenant"].as_str().unwrap_or_default();
-        let port = u64::from(*RANGE.start()) + dice.below(RANGE.count() as u64);
-        let protocol = dice.pick(&["tcp", "udp"]);
-        let body =
-            json!({"endpoint": format!("{name}-{}", dice.below(3)), "protocols": [protocol]});
-        let own = match dice.below(10) {
+        let port = u64::from(*RANGE.start()) + rng.below(RANGE.count() as u64);
+        let protocol = rng.pick(&["tcp", "udp"]);
+        let body = json!({"endpoint": format!("{name}-{}", rng.below(3)), "protocols": [protocol]});
+        let own = match rng.below(10) {
             0 => return request(Method::DELETE, format!("/tenants/{name}"), json!({})),
             1 | 2 => request(Method::DELETE, format!("/ports/{port}"), json!({})),
             3..=5 => request(Method::PUT, format!("/ports/{port}"), body),

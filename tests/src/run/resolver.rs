@@ -7,12 +7,12 @@ use pico_core::id::ConnId;
 use pico_core::internal::host::Recipient;
 use pico_core::internal::server::ToNode;
 use pico_core::node::{DomainRecords, DriverRequest, Message};
-use pico_core::{Dice, Seed};
+use pico_core::{Rng, Seed};
 
 /// A resolver for which every domain is an alias of its endpoint, but one lookup in four fails.
 struct Resolver {
     io: Io<Self>,
-    dice: Dice,
+    rng: Rng,
 }
 
 impl App for Resolver {
@@ -34,7 +34,7 @@ impl App for Resolver {
             return;
         };
         let mut answer = DomainRecords::default();
-        answer.has_failed = self.dice.below(4) == 0;
+        answer.has_failed = self.rng.below(4) == 0;
         if !answer.has_failed {
             answer.alias = lookup.cluster.first().cloned();
             answer.addresses.push([192, 0, 2, 1].into());
@@ -51,7 +51,7 @@ impl Run {
     /// Starts the resolver of a node.
     pub(super) fn start_resolver(&mut self, process: ProcessId, name: &str) {
         let location = Location { process, address: Recipient::Resolver.address() };
-        let make = |seed: &Seed, _| Resolver { io: Io::default(), dice: seed.clone().roll() };
+        let make = |seed: &Seed, _| Resolver { io: Io::default(), rng: seed.clone().into_rng() };
         self.world.add_machine(location, &format!("{name}/resolver"), make);
     }
 }

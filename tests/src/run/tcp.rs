@@ -183,7 +183,8 @@ impl Run {
 
     fn tcp_way(&self, id: u64) -> TcpWay {
         let ways = &self.case.shape.tcp_ways;
-        let nth = Seed::from_u64(self.case.seed).fork_at("tcp-way", id).roll().index(ways.len());
+        let nth =
+            Seed::from_u64(self.case.seed).fork_at("tcp-way", id).into_rng().index(ways.len());
         ways.iter().nth(nth).copied().unwrap_or(TcpWay::Connect)
     }
 

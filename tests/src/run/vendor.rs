@@ -93,7 +93,7 @@ impl Run {
     }
 
     fn next_change(&self, number: u64) -> Request {
-        let mut dice = Seed::from_u64(self.case.seed).fork_at("vendor", number).roll();
+        let mut rng = Seed::from_u64(self.case.seed).fork_at("vendor", number).into_rng();
         let request = |method, path: &str, body: serde_json::Value| Request {
             method,
             path: path.into(),
@@ -113,11 +113,11 @@ impl Run {
         }
         // Recent objects are changed most, so that changes on both sides of a partition meet.
         let recent = created.get(1..).and_then(|all| all.rchunks(6).next());
-        let (tenant, none) = (format!("t{}", dice.below(2)), json!({}));
+        let (tenant, none) = (format!("t{}", rng.below(2)), json!({}));
         let Some(Query { path, body, .. }) =
-            recent.filter(|_| dice.chance(3, 5)).map(|it| *dice.pick(it))
+            recent.filter(|_| rng.chance(3, 5)).map(|it| *rng.pick(it))
         else {
-            let (method, path, body) = match dice.below(8) {
+            let (method, path, body) = match rng.below(8) {
                 _ if created.is_empty() => (Method::PUT, "/tenants/endpoint".into(), none),
                 0 | 1 => (
                     Method::POST,
@@ -145,7 +145,7 @@ impl Run {
             };
             return request(method, &path, body);
         };
-        let choice = dice.below(4);
+        let choice = rng.below(4);
         if let Some(id) = body["id"].as_str() {
             let (path, token) = (format!("{path}/{id}"), body["token"].as_str().map(String::from));
             return match choice {

@@ -207,7 +207,7 @@ fn connection_slots_are_reused_but_ids_are_not() {
 #[test]
 fn forked_seeds_are_deterministic_and_differ_by_name_and_index() {
     let seed = Seed::from_u64(7);
-    let draw = |seed: Seed| seed.roll().long();
+    let draw = |seed: Seed| seed.into_rng().next_u64();
     assert_eq!(draw(seed.fork("a")), draw(seed.fork("a")));
     assert_ne!(draw(seed.fork("a")), draw(seed.fork("b")));
     assert_ne!(draw(seed.fork_at("a", 1)), draw(seed.fork_at("a", 2)));
@@ -253,47 +253,47 @@ fn alive(instance: InstanceId) -> Option<PeerHealth> {
 fn less_loaded_of_two_upstreams_is_chosen() {
     let two = upstreams(2);
     let mut loads = Loads::new();
-    let mut dice = Seed::from_u64(1).roll();
+    let mut rng = Seed::from_u64(1).into_rng();
     loads.begin(two[0].place);
     for _ in 0..50 {
-        assert_eq!(choose(&two, &loads, nobody, None, &mut dice).unwrap().place, two[1].place);
+        assert_eq!(choose(&two, &loads, nobody, None, &mut rng).unwrap().place, two[1].place);
     }
 }
 
 #[test]
 fn upstream_load_is_doubled_if_remote_and_divided_by_weight() {
     let mut two = upstreams(2);
-    let mut dice = Seed::from_u64(1).roll();
+    let mut rng = Seed::from_u64(1).into_rng();
     two[1].place = Target::Node(InstanceId(1));
     let loads = Loads::new();
-    let first = |two: &[Upstream], dice: &mut _| {
+    let first = |two: &[Upstream], rng: &mut _| {
         (0..50)
-            .filter(|_| choose(two, &loads, alive, None, dice).unwrap().place == two[0].place)
+            .filter(|_| choose(two, &loads, alive, None, rng).unwrap().place == two[0].place)
             .count()
     };
-    assert_eq!(first(&two, &mut dice), 50);
+    assert_eq!(first(&two, &mut rng), 50);
     two[1].weight = 3;
-    assert_eq!(first(&two, &mut dice), 0);
+    assert_eq!(first(&two, &mut rng), 0);
 }
 
 #[test]
 fn unhealthy_nodes_are_a_last_resort_and_tried_or_unknown_ones_are_skipped() {
     let mut two = upstreams(2);
-    let mut dice = Seed::from_u64(1).roll();
+    let mut rng = Seed::from_u64(1).into_rng();
     let loads = Loads::new();
     two[0].place = Target::Node(InstanceId(1));
     for standing in [PeerHealth::Suspect, PeerHealth::Leaving] {
         let known = |instance| (instance == InstanceId(1)).then_some(standing);
         for _ in 0..20 {
-            let chosen = choose(&two, &loads, known, None, &mut dice).unwrap();
+            let chosen = choose(&two, &loads, known, None, &mut rng).unwrap();
             assert_eq!(chosen.place, two[1].place);
         }
         let tried = Some(FailedAttempt { place: two[1].place, failure: Failure::Unreached });
-        assert_eq!(choose(&two, &loads, known, tried, &mut dice).unwrap().place, two[0].place);
-        assert!(choose(&two[1..], &loads, known, tried, &mut dice).is_none());
+        assert_eq!(choose(&two, &loads, known, tried, &mut rng).unwrap().place, two[0].place);
+        assert!(choose(&two[1..], &loads, known, tried, &mut rng).is_none());
     }
-    assert!(choose(&two[..1], &loads, nobody, None, &mut dice).is_none(), "not a peer");
-    assert!(choose(&[], &loads, nobody, None, &mut dice).is_none());
+    assert!(choose(&two[..1], &loads, nobody, None, &mut rng).is_none(), "not a peer");
+    assert!(choose(&[], &loads, nobody, None, &mut rng).is_none());
 }
 
 #[test]
@@ -301,14 +301,14 @@ fn retry_uses_the_same_node_only_with_several_upstreams_and_no_healthy_alternati
     use Failure::{Lost, Stale};
     use PeerHealth::{Alive, Suspect};
     let mut two = upstreams(2);
-    let mut dice = Seed::from_u64(1).roll();
+    let mut rng = Seed::from_u64(1).into_rng();
     let loads = Loads::new();
     (two[0].place, two[1].place) = (Target::Node(InstanceId(1)), Target::Node(InstanceId(2)));
     let target = two[0].place;
     let mut chosen = |two: &[Upstream], failure, first, second| {
         let known = |instance| Some(if instance == InstanceId(1) { first } else { second });
         let tried = Some(FailedAttempt { place: target, failure });
-        choose(two, &loads, known, tried, &mut dice).map(|upstream| upstream.place)
+        choose(two, &loads, known, tried, &mut rng).map(|upstream| upstream.place)
     };
     assert_eq!(chosen(&two[..1], Lost, Alive, Alive), None, "the node's only upstream failed");
     two[0].weight = 2;
@@ -332,14 +332,14 @@ fn retry_uses_an_unreachable_node_only_without_an_alternative() {
     use Failure::{Lost, Stale, Unreached};
     use PeerHealth::{Leaving, Suspect};
     let mut two = upstreams(2);
-    let mut dice = Seed::from_u64(1).roll();
+    let mut rng = Seed::from_u64(1).into_rng();
     let loads = Loads::new();
     (two[0].place, two[1].place) = (Target::Node(InstanceId(1)), Target::Node(InstanceId(2)));
     let target = two[0].place;
     let mut chosen = |two: &[Upstream], failure, first, second| {
         let known = |instance| if instance == InstanceId(1) { first } else { second };
         let tried = Some(FailedAttempt { place: target, failure });
-        choose(two, &loads, known, tried, &mut dice).map(|upstream| upstream.place)
+        choose(two, &loads, known, tried, &mut rng).map(|upstream| upstream.place)
     };
     // After its link has failed, the node counts as suspect.
     assert_eq!(chosen(&two[..1], Unreached, Some(Suspect), None), Some(target));
@@ -355,19 +355,19 @@ fn retry_uses_an_unreachable_node_only_without_an_alternative() {
     }
     let tunnel = upstreams(1);
     let tried = Some(FailedAttempt { place: tunnel[0].place, failure: Unreached });
-    assert!(choose(&tunnel, &loads, nobody, tried, &mut dice).is_none(), "a tunnel is not retried");
+    assert!(choose(&tunnel, &loads, nobody, tried, &mut rng).is_none(), "a tunnel is not retried");
 }
 
 #[test]
 fn healthy_remote_node_is_preferred_over_a_busy_local_tunnel() {
     let mut two = upstreams(2);
-    let mut dice = Seed::from_u64(1).roll();
+    let mut rng = Seed::from_u64(1).into_rng();
     let mut loads = Loads::new();
     two[0].place = Target::Node(InstanceId(1));
     loads.begin(two[1].place);
     loads.begin(two[1].place);
     for _ in 0..20 {
-        let chosen = choose(&two, &loads, alive, None, &mut dice).unwrap();
+        let chosen = choose(&two, &loads, alive, None, &mut rng).unwrap();
         assert_eq!(chosen.place, two[0].place);
     }
 }
@@ -375,10 +375,10 @@ fn healthy_remote_node_is_preferred_over_a_busy_local_tunnel() {
 #[test]
 fn equal_upstreams_get_equal_load() {
     let four = upstreams(4);
-    let mut dice = Seed::from_u64(3).roll();
+    let mut rng = Seed::from_u64(3).into_rng();
     let mut loads = Loads::new();
     for _ in 0..400 {
-        loads.begin(choose(&four, &loads, nobody, None, &mut dice).unwrap().place);
+        loads.begin(choose(&four, &loads, nobody, None, &mut rng).unwrap().place);
     }
     for upstream in &four {
         assert!((90..=110).contains(&loads.get(upstream.place)), "{loads:?}");

@@ -7,7 +7,7 @@ use pico_core::internal::records::{
     VALUE_MAX, WriteError,
 };
 use pico_core::node::RecordBatch;
-use pico_core::{Dice, Instant, Machine as _, Seed, UnixTime};
+use pico_core::{Instant, Machine as _, Rng, Seed, UnixTime};
 use pico_sim::table;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -123,14 +123,14 @@ fn revocations_replicate_without_waiting_for_a_large_history() {
 
 const MINUTE: Duration = Duration::from_mins(1);
 
-fn below(rng: &mut Dice, bound: usize) -> usize {
+fn below(rng: &mut Rng, bound: usize) -> usize {
     usize::try_from(rng.below(bound as u64)).unwrap()
 }
 
 #[test]
 fn nodes_converge_on_the_winning_versions_despite_failures_and_clock_skew() {
     for seed in 0..200 {
-        let mut rng = Seed::from_u64(seed).roll();
+        let mut rng = Seed::from_u64(seed).into_rng();
         let count = 2 + below(&mut rng, 5);
         let mut net = Net::new(count, |_| ());
         let mut winners: BTreeMap<_, Record> = BTreeMap::new();
@@ -139,7 +139,8 @@ fn nodes_converge_on_the_winning_versions_despite_failures_and_clock_skew() {
             let (kind, key) = ([KIND, OTHER][other % 2], rng.below(6).to_be_bytes());
             let expires = UnixTime::from_unix(rng.below(5));
             // Some values are so large that a transfer takes several pages.
-            let value = vec![rng.word().to_be_bytes()[0]; [1, 1, 1, VALUE_MAX][below(&mut rng, 4)]];
+            let value =
+                vec![rng.next_u32().to_be_bytes()[0]; [1, 1, 1, VALUE_MAX][below(&mut rng, 4)]];
             match rng.below(10) {
                 0 | 1 => _ = net.nodes[node].put(kind, &key, &value, expires).unwrap(),
                 2 => _ = net.nodes[node].delete(kind, &key).unwrap(),

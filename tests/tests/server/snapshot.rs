@@ -35,7 +35,7 @@ impl Site {
         let options = acme::Options::new("https://ca.example.org/dir".into(), "pico".into());
         let manager = Manager::new(
             options,
-            Box::new(FakeCrypto(Seed::from_u64(1).roll())),
+            Box::new(FakeCrypto(Seed::from_u64(1).into_rng())),
             &Seed::from_u64(1),
         );
         let names = Names {

@@ -11,29 +11,29 @@ use pico_sim::draw::Draw as _;
 #[test]
 fn durable_records_survive_any_sequence_of_faults_crashes_and_power_losses() {
     for seed in 0..300 {
-        let mut dice = Seed::from_u64(seed).roll();
-        let disk = Disk::new(Seed::from_u64(seed).fork("disk").roll());
+        let mut rng = Seed::from_u64(seed).into_rng();
+        let disk = Disk::new(Seed::from_u64(seed).fork("disk").into_rng());
         let (mut dir, mut records) = disk.recover();
         let (mut durable, mut has_failed) = (Vec::new(), false);
         for version in 0..20 {
-            let value = Some(vec![1; dice.piece(1_500)].into());
+            let value = Some(vec![1; rng.piece(1_500)].into());
             let record =
                 Record { kind: Kind::REVOCATION, key: [0].into(), version, expires: NEVER, value };
             records.push(record.clone());
-            disk.set_fault(*dice.pick(&[
+            disk.set_fault(*rng.pick(&[
                 None,
                 None,
                 Some(DiskFault::Errors),
                 Some(DiskFault::Full),
             ]));
-            let is_rewritten = has_failed || dice.chance(1, 3);
+            let is_rewritten = has_failed || rng.chance(1, 3);
             let batch = if is_rewritten {
                 RecordBatch::replace(records.clone())
             } else {
                 RecordBatch::append(vec![record])
             };
             has_failed = dir.write(&batch).is_err();
-            if dice.chance(2, 3) {
+            if rng.chance(2, 3) {
                 while disk.step() {}
                 if !has_failed {
                     durable.clone_from(&records);
@@ -41,8 +41,8 @@ fn durable_records_survive_any_sequence_of_faults_crashes_and_power_losses() {
                 assert!(disk.durable_records().starts_with(&durable), "seed {seed}");
                 continue;
             }
-            (0..dice.below(6)).for_each(|_| _ = disk.step());
-            if dice.chance(1, 2) {
+            (0..rng.below(6)).for_each(|_| _ = disk.step());
+            if rng.chance(1, 2) {
                 disk.lose_power();
             }
             ((dir, records), has_failed) = (disk.recover(), false);

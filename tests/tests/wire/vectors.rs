@@ -5,7 +5,7 @@
 use bytes::BytesMut;
 use pico_core::gossip::{Key, Ring};
 use pico_core::host::{self, Port};
-use pico_core::{Dice, Outbox, Seed};
+use pico_core::{Outbox, Rng, Seed};
 use pico_io::transport::stream::{Event, Noise, Session as _, Transport, TransportFactory};
 use std::fs;
 use std::path::Path;
@@ -121,8 +121,8 @@ fn key(text: &str) -> Key {
 
 /// Returns the ephemeral handshake secret that the first transport created from `seed` generates.
 fn drawn(seed: &Seed) -> Vec<u8> {
-    let mut dice: Dice = seed.fork_at("wire", 1).fork("noise").roll();
-    (0..4).flat_map(|_| dice.long().to_le_bytes()).collect()
+    let mut rng: Rng = seed.fork_at("wire", 1).fork("noise").into_rng();
+    (0..4).flat_map(|_| rng.next_u64().to_le_bytes()).collect()
 }
 
 #[test]

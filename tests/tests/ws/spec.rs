@@ -172,9 +172,9 @@ fn change(good: &Fields, change: &str) -> Fields {
 
 #[test]
 fn handshake_requests_are_answered_as_in_the_spec_table() {
-    let mut dice = Seed::from_u64(7).roll();
+    let mut rng = Seed::from_u64(7).into_rng();
     for [what, outcome] in rows("request") {
-        let (good, key) = handshake::request(&mut dice, "pico.example", "/pico/v1/listener/a");
+        let (good, key) = handshake::request(&mut rng, "pico.example", "/pico/v1/listener/a");
         assert_eq!(good.target(), b"/pico/v1/listener/a");
         let request = match what.strip_prefix("method `") {
             Some(method) => {
@@ -195,8 +195,8 @@ fn handshake_requests_are_answered_as_in_the_spec_table() {
 
 #[test]
 fn handshake_responses_are_validated_as_in_the_spec_table() {
-    let mut dice = Seed::from_u64(8).roll();
-    let (request, key) = handshake::request(&mut dice, "pico.example", "/");
+    let mut rng = Seed::from_u64(8).into_rng();
+    let (request, key) = handshake::request(&mut rng, "pico.example", "/");
     let good = handshake::respond(&request).expect("a good request");
     for [what, outcome] in rows("response") {
         let response = match what.strip_prefix("status ") {
@@ -233,8 +233,8 @@ fn accept_key_matches_the_example_in_rfc_6455() {
 
 #[test]
 fn handshake_keys_are_unique() {
-    let mut dice = Seed::from_u64(9).roll();
-    let mut keys: Vec<_> = (0..1000).map(|_| handshake::request(&mut dice, "a", "/").1).collect();
+    let mut rng = Seed::from_u64(9).into_rng();
+    let mut keys: Vec<_> = (0..1000).map(|_| handshake::request(&mut rng, "a", "/").1).collect();
     keys.sort_unstable();
     keys.dedup();
     assert_eq!(keys.len(), 1000);

@@ -78,7 +78,7 @@ impl Client {
         if let Some(product) = product {
             agent.settings.identity.agent.insert_str(0, &format!("{product} "));
         }
-        agent.instance = Some(process::seed()?.roll().long());
+        agent.instance = Some(process::seed()?.into_rng().next_u64());
         process::raise_macos_descriptors();
         let source = match (token_callback, agent.token_file.take()) {
             (Some(_), _) if agent.settings.token.is_some() => {

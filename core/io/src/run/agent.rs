@@ -233,7 +233,8 @@ impl Plan {
         mailboxes: Mailboxes<Message>,
     ) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
         let mut shared = self.agent.options();
-        shared.instance = self.agent.instance.or(Some(self.seed.fork("instance").roll().long()));
+        shared.instance =
+            self.agent.instance.or(Some(self.seed.fork("instance").into_rng().next_u64()));
         shared.authority.clone_from(&self.authority);
         let listeners = std::mem::take(&mut shared.listeners);
         let mut workers = self.agent.workers.max(1);

@@ -131,7 +131,7 @@ impl Plan {
         let clock = Clock::start();
         let seed = process::seed()?;
         // Generate the instance ID of this process. The ID 0 is reserved to mean no instance.
-        let instance = InstanceId(seed.fork("boot").roll().long().max(1));
+        let instance = InstanceId(seed.fork("boot").into_rng().next_u64().max(1));
         server.node.boot = instance;
         server.restrict_hosts();
         server.node.about.started_ms = Clock::milliseconds_since_1970();

@@ -225,13 +225,13 @@ mod tests {
     fn rate_limit_across_workers_overshoots_by_at_most_half_a_second() {
         let limits = [(2, 10), (2, 100), (8, 100), (16, 1_000), (64, 50)];
         for ((workers, most), interval) in limits.into_iter().flat_map(|it| [(it, 1), (it, 200)]) {
-            let mut dice = Seed::from_u64(u64::from(workers)).roll();
+            let mut rng = Seed::from_u64(u64::from(workers)).into_rng();
             let mut all: Vec<Rates> = (0..workers).map(|_| Rates::default()).collect();
             let (mut node, mut taken) = (Rates::default(), 0);
             for millisecond in 1..10_000 {
                 let now = Instant::ZERO + Duration::from_millis(u64::from(millisecond));
                 for _ in 0..10 {
-                    let at = usize::try_from(dice.below(u64::from(workers))).unwrap();
+                    let at = usize::try_from(rng.below(u64::from(workers))).unwrap();
                     let verdict = all[at].take(now, &limit(1, most, workers));
                     taken += u32::from(verdict == Verdict::Allowed);
                 }

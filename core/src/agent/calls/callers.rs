@@ -37,7 +37,7 @@ impl<'a> Callers<'a> {
     /// Generates the ticket of a new resumable connection.
     pub(crate) fn issue_ticket(&mut self, listener: ListenerKey) -> Ticket {
         let listener = self.uplinks.resumption_key(listener).digest();
-        Ticket { listener, secret: Secret::generate(&mut self.io.dice) }
+        Ticket { listener, secret: Secret::generate(&mut self.io.rng) }
     }
 
     /// Returns whether the listener of a call is being removed, or the agent is shutting down.

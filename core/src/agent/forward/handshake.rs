@@ -64,7 +64,7 @@ impl Handshake {
         }
         let limits = Arc::clone(&io.limits);
         let due = now + ticket.map_or(limits.handshake_timeout, |_| RESUME_TIMEOUT);
-        let machine = ClientHandshake::for_tcp(now, &mut io.dice, &host, &target, &fields, limits);
+        let machine = ClientHandshake::for_tcp(now, &mut io.rng, &host, &target, &fields, limits);
         let (machine, resumes) = (Box::new(machine), ticket.is_some());
         Self { conn, started: now, due, to, number, resumes, machine, failure: None }
     }

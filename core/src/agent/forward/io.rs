@@ -5,7 +5,7 @@ use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::limits::Limits;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::{Instant, Monotonic};
 use crate::interface::host::{self, Action, Interest};
@@ -20,7 +20,7 @@ pub(super) struct Io {
     pub(super) limits: Arc<Limits>,
     pub(super) clock: Monotonic,
     pub(super) seed: Seed,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     /// The address that accepted the latest connection, and is therefore tried first.
     pub(super) preferred: Option<SocketAddr>,
     pub(super) actions: VecDeque<Action<Message>>,
@@ -49,7 +49,7 @@ impl Io {
             options,
             limits,
             clock: Monotonic::default(),
-            dice: seed.fork("handshakes").roll(),
+            rng: seed.fork("handshakes").into_rng(),
             seed,
             preferred: None,
             actions: VecDeque::new(),

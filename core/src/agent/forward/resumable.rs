@@ -307,7 +307,7 @@ impl Resumable {
         {
             let suspension = self.suspend(io, SILENT);
             // Jitter spreads out the connections of a node that has stopped.
-            let delay = BACKOFF.delay(suspension.attempts) / 128 * (64 + io.dice.word() % 64);
+            let delay = BACKOFF.delay(suspension.attempts) / 128 * (64 + io.rng.next_u32() % 64);
             suspension.attempts = suspension.attempts.saturating_add(1);
             // Another attempt would reset the call whose 101 is still on its way.
             let overdue_at = self.dialer.overdue_at().map(|at| at + self.machine.slack());

@@ -175,7 +175,7 @@ impl Health {
             }
             // Limit the sockets in use if an agent has very many listeners.
             Phase::Waiting if is_full => {
-                let delay = Duration::from_millis(1 + cx.io.dice.below(POSTPONE_MAX_MS));
+                let delay = Duration::from_millis(1 + cx.io.rng.below(POSTPONE_MAX_MS));
                 schedule(cx.io, key, delay);
             }
             Phase::Waiting => {

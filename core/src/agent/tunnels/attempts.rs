@@ -99,7 +99,7 @@ impl Tunnels {
                 && !group.all().any(|one| one.conn().is_some() && one.dialed == Some(*to))
         };
         let free: Vec<_> = all.iter().enumerate().filter(|(_, to)| is_free(to)).collect();
-        let pick = if free.len() > 1 { narrow(io.dice.below(wide(free.len()))) } else { 0 };
+        let pick = if free.len() > 1 { narrow(io.rng.below(wide(free.len()))) } else { 0 };
         let current = all.iter().position(|to| registration.dialed == Some(*to));
         let next = current.unwrap_or(registration.first).wrapping_add(1);
         self.get_mut(at).first = free.get(pick).map_or(next, |(index, _)| *index);
@@ -257,7 +257,7 @@ impl Tunnels {
             // The rejected token has since been replaced, so retry immediately.
             Duration::ZERO
         } else {
-            registration.backoff(&mut io.dice, &io.limits, failure.retry_after, served)
+            registration.backoff(&mut io.rng, &io.limits, failure.retry_after, served)
         };
         let node = core::mem::take(&mut registration.node);
         let retry = retry.max(self.dials.refused_for(io.now()));

@@ -2,7 +2,7 @@
 
 use super::registration::Registration;
 use crate::basics::limits::Limits;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use core::time::Duration;
 
 /// Whether a listener that needs to reconnect a tunnel still has an online tunnel, only a draining
@@ -29,7 +29,7 @@ impl Registration {
     /// While another registration is online, the delay is longer, to avoid a thundering herd.
     pub(super) fn backoff(
         &mut self,
-        dice: &mut Dice,
+        rng: &mut Rng,
         limits: &Limits,
         retry_after: Duration,
         served: Served,
@@ -50,14 +50,14 @@ impl Registration {
             Served::No => (limits.backoff_min, limits.backoff_max),
         };
         if retry_after.is_zero() {
-            return jitter(dice, least.saturating_mul(times).min(most));
+            return jitter(rng, least.saturating_mul(times).min(most));
         }
         if served == Served::ByDraining {
             let least = retry_after.min(MOVING_BACKOFF_MAX);
-            return least + jitter(dice, least / 2);
+            return least + jitter(rng, least / 2);
         }
         let least = retry_after.saturating_mul(times.min(RETRY_AFTER_FACTOR_MAX)).min(most);
-        least + jitter(dice, least.min(most.saturating_sub(least)))
+        least + jitter(rng, least.min(most.saturating_sub(least)))
     }
 }
 
@@ -82,7 +82,7 @@ const REDUNDANT_BACKOFF_MAX: Duration = Duration::from_mins(2);
 pub(super) const SPREAD: Duration = Duration::from_secs(2);
 
 /// Returns a uniformly random duration between zero and `span`, inclusive.
-pub(super) fn jitter(dice: &mut Dice, span: Duration) -> Duration {
+pub(super) fn jitter(rng: &mut Rng, span: Duration) -> Duration {
     let nanos = u64::try_from(span.as_nanos()).unwrap_or(u64::MAX);
-    Duration::from_nanos(dice.below(nanos.saturating_add(1)))
+    Duration::from_nanos(rng.below(nanos.saturating_add(1)))
 }

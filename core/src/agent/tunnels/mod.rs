@@ -500,7 +500,7 @@ impl Tunnels {
         for at in self.groups.at(listener).missing() {
             let registration = self.get_mut(at);
             (registration.failures, registration.extra) = (0, false);
-            let wait = jitter(&mut io.dice, SPREAD);
+            let wait = jitter(&mut io.rng, SPREAD);
             self.wait(io, at, wait);
         }
     }

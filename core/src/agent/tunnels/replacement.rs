@@ -121,10 +121,10 @@ impl Tunnels {
         registration.node = String::new();
         let wait = if registration.is_stable(io) {
             registration.failures = 0;
-            jitter(&mut io.dice, io.limits.backoff_min)
+            jitter(&mut io.rng, io.limits.backoff_min)
         } else {
             let served = if other_online { Served::ByOther } else { Served::ByDraining };
-            registration.backoff(&mut io.dice, &io.limits, Duration::ZERO, served)
+            registration.backoff(&mut io.rng, &io.limits, Duration::ZERO, served)
         };
         self.wait(io, at, wait);
         if other_online {

@@ -8,7 +8,7 @@ use super::schedule::Schedule;
 use super::session::Context;
 use super::store::{Change, Claim, Store};
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
@@ -19,7 +19,7 @@ const UNCONFIRMED_MAX: usize = 256;
 pub(super) struct Local {
     pub(super) options: Options,
     pub(super) crypto: Box<dyn Crypto + Send + Sync>,
-    pub(super) rng: Dice,
+    pub(super) rng: Rng,
     pub(super) clock: Monotonic,
     pub(super) store: Store,
     /// The other live nodes.
@@ -35,7 +35,7 @@ pub(super) struct Local {
 }
 
 impl Local {
-    pub(super) fn new(options: Options, crypto: Box<dyn Crypto + Send + Sync>, rng: Dice) -> Self {
+    pub(super) fn new(options: Options, crypto: Box<dyn Crypto + Send + Sync>, rng: Rng) -> Self {
         Self {
             store: Store::new(&options.directory, &options.node),
             options,

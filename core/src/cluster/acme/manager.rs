@@ -52,7 +52,7 @@ impl Manager {
     /// Creates a manager without records.
     pub fn new(options: Options, crypto: Box<dyn Crypto + Send + Sync>, seed: &Seed) -> Self {
         Self {
-            local: Local::new(options, crypto, seed.fork("acme").roll()),
+            local: Local::new(options, crypto, seed.fork("acme").into_rng()),
             wanted: SortedMap::new(),
             has_members: false,
             has_records: false,

@@ -17,7 +17,7 @@ pub(super) struct Parked {
 impl Parked {
     /// Sets `task` aside. The node keeps a claim, so that no other node repeats the command.
     pub(super) fn new(local: &mut Local, task: Task) -> Self {
-        let (id, name) = (local.rng.word(), task.name().into());
+        let (id, name) = (local.rng.next_u32(), task.name().into());
         local.parked_claim = Some(Claim { id, name, challenge: None });
         Self { task, done: None }
     }

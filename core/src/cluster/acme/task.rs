@@ -195,7 +195,7 @@ impl Task {
     }
 
     fn claim(&mut self, local: &mut Local, challenge: Option<Challenge>) {
-        let claim = Claim { id: local.rng.word(), name: self.wanted.name.clone(), challenge };
+        let claim = Claim { id: local.rng.next_u32(), name: self.wanted.name.clone(), challenge };
         local.write(&Change::Claim(Some(&claim)));
         self.wait_for(local, Wait::Acknowledgments(claim.id), ACKNOWLEDGMENT_TIMEOUT);
     }

@@ -14,7 +14,7 @@ use super::spread::Spread;
 use super::wire::{CLUSTER_MAX, VERSION};
 use crate::basics::id::{AskId, InstanceId};
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
@@ -240,7 +240,7 @@ pub struct Machine {
     /// Rate-limits the reports of datagrams that failed decryption.
     pub(super) unopened: Throttle,
     pub(super) me: Member,
-    pub(super) rng: Dice,
+    pub(super) rng: Rng,
     pub(super) clock: Monotonic,
     /// The wall-clock time, which is only compared with that of other members.
     pub(super) unix_time: Option<crate::basics::unix_time::UnixTime>,
@@ -308,7 +308,7 @@ impl Machine {
             seal: Seal::new(keys, cluster, *instance, seed),
             unopened: Throttle::default(),
             me,
-            rng: seed.fork("gossip").roll(),
+            rng: seed.fork("gossip").into_rng(),
             clock: Monotonic::starting_at(now),
             unix_time: None,
             timers: Agenda::new(),

@@ -5,7 +5,7 @@ use super::suspicion::Suspicion;
 use super::table::Table;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint::{narrow, wide};
@@ -257,7 +257,7 @@ impl Members {
     }
 
     /// Returns a random member in the `Dead` state. Members that left gracefully are excluded.
-    pub(super) fn random_dead(&self, rng: &mut Dice) -> Option<&Known> {
+    pub(super) fn random_dead(&self, rng: &mut Rng) -> Option<&Known> {
         let gone = self.gone.iter().filter_map(|instance| self.known.get(*instance));
         let dead: Vec<&Known> = gone.filter(|k| k.member.state == State::Dead).collect();
         dead.get(random_index(rng, dead.len())).copied()
@@ -267,7 +267,7 @@ impl Members {
     /// `true`.
     pub(super) fn sample(
         &self,
-        rng: &mut Dice,
+        rng: &mut Rng,
         count: usize,
         fit: impl Fn(&Known) -> bool,
     ) -> Vec<InstanceId> {
@@ -301,7 +301,7 @@ impl Members {
 }
 
 /// Returns a random index below `places`, or 0 if `places` is 0.
-pub(super) fn random_index(rng: &mut Dice, places: usize) -> usize {
+pub(super) fn random_index(rng: &mut Rng, places: usize) -> usize {
     narrow(rng.below(wide(places)))
 }
 

@@ -64,10 +64,10 @@ impl Seal {
         if ring.is_empty() {
             return None;
         }
-        let mut rng = seed.fork("seal").roll();
+        let mut rng = seed.fork("seal").into_rng();
         let mut nonce = [0; PREFIX + COUNTER];
         for chunk in nonce.chunks_exact_mut(8).take(PREFIX / 8) {
-            chunk.copy_from_slice(&rng.long().to_be_bytes());
+            chunk.copy_from_slice(&rng.next_u64().to_be_bytes());
         }
         let (ring, cluster) = (ring.clone(), String::from(cluster));
         Some(Self { ring, cluster, me, nonce, senders: Senders::default() })

@@ -128,7 +128,7 @@ mod tests {
 
     /// Applies the same random operations to a `Table` and a `BTreeMap` and compares the results.
     fn compare(instances: impl Fn(u64) -> u64) {
-        let mut rng = Seed::from_u64(1).roll();
+        let mut rng = Seed::from_u64(1).into_rng();
         let mut table = Table::default();
         let mut tree = BTreeMap::new();
         for step in 0..20_000_u64 {

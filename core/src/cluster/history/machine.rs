@@ -137,7 +137,7 @@ impl History {
         seed: &Seed,
     ) -> Self {
         Self {
-            store: Store::new(options.retention, options.budget, seed.fork("history").roll()),
+            store: Store::new(options.retention, options.budget, seed.fork("history").into_rng()),
             nodes: Nodes::new(me, Instance::new(name, options.webhook.is_some())),
             strangers: SortedMap::new(),
             online: SortedSet::new(),

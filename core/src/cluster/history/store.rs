@@ -9,7 +9,7 @@ use super::schedule::Schedule;
 use super::summary::Summary;
 use super::{Millis, millis};
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, fnv1a, splitmix64};
+use crate::basics::seed::{Rng, fnv1a, splitmix64};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
@@ -40,7 +40,7 @@ pub(super) struct Store {
     /// The space for the closed entries of one endpoint, for the owners that get less than usual.
     capacities: SortedMap<u64, usize>,
     retention: Millis,
-    dice: Dice,
+    rng: Rng,
 }
 
 #[derive(Default, Debug)]
@@ -66,7 +66,7 @@ pub(super) enum Urgency {
 }
 
 impl Store {
-    pub(super) fn new(retention: Duration, budget: usize, dice: Dice) -> Self {
+    pub(super) fn new(retention: Duration, budget: usize, rng: Rng) -> Self {
         Self {
             slots: SortedMap::new(),
             deletions: Deletions::default(),
@@ -77,7 +77,7 @@ impl Store {
             budget,
             capacities: SortedMap::new(),
             retention: millis(retention),
-            dice,
+            rng,
         }
     }
 
@@ -338,7 +338,7 @@ impl Store {
     }
 
     fn jitter(&mut self, most: Duration) -> Duration {
-        Duration::from_millis(self.dice.below(millis(most)))
+        Duration::from_millis(self.rng.below(millis(most)))
     }
 }
 

@@ -6,7 +6,7 @@
 use super::{Credential, Scope};
 use crate::access::auth::CREDENTIAL_ISSUER;
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use blake2::{Blake2s256, Digest as _};
 use core::fmt::Debug;
 use core::panic::RefUnwindSafe;
@@ -48,7 +48,7 @@ pub(crate) fn generate(
     (tenant, id): (&str, &str),
     credential: &Credential,
     unix: u64,
-    rng: &mut Dice,
+    rng: &mut Rng,
 ) -> String {
     let audience: &[&str] = match credential.effective_scope() {
         Scope::Connect => &["pico-upstream", "pico-proxy"],
@@ -63,7 +63,7 @@ pub(crate) fn generate(
     if let (Some(claims), Some(expires)) = (claims.as_object_mut(), credential.expires) {
         claims.insert("exp".into(), expires.into());
     }
-    let secret = [(); 4].map(|()| rng.long().to_le_bytes());
+    let secret = [(); 4].map(|()| rng.next_u64().to_le_bytes());
     let encode = |bytes: &[u8]| BASE64URL_NOPAD.encode(bytes);
     format!("{PREFIX}{}.{}", encode(claims.to_string().as_bytes()), encode(secret.as_flattened()))
 }

@@ -35,7 +35,7 @@ use crate::basics::limits::Limits;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
 use crate::protocols::head::{Fields, ResponseHead};
@@ -135,7 +135,7 @@ pub enum Action {
 pub struct Machine {
     conn: Connection<Action>,
     /// The RNG that generates `Sec-WebSocket-Key` values.
-    keys: Dice,
+    keys: Rng,
     /// The most recent wall-clock time received as an input, for the `Date` header.
     unix_time: Option<UnixTime>,
 }
@@ -152,7 +152,7 @@ impl Machine {
             (settings::ENABLE_CONNECT_PROTOCOL, 1),
         ]);
         conn.replenish_window();
-        Self { conn, keys: seed.roll(), unix_time: None }
+        Self { conn, keys: seed.into_rng(), unix_time: None }
     }
 
     /// Returns the data that is waiting to be written to the socket.

@@ -1,7 +1,7 @@
 //! The values of the header that negotiates and resumes a connection.
 
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules::{RESUME, SILENCE};
 use blake2::{Blake2s256, Digest as _};
@@ -70,8 +70,8 @@ impl Age {
 }
 
 impl Secret {
-    pub(crate) fn generate(rng: &mut Dice) -> Self {
-        Self((u128::from(rng.long()) << 64 | u128::from(rng.long())).to_be_bytes())
+    pub(crate) fn generate(rng: &mut Rng) -> Self {
+        Self((u128::from(rng.next_u64()) << 64 | u128::from(rng.next_u64())).to_be_bytes())
     }
 
     /// Reads a listener's key from its registration.

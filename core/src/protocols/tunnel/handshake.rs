@@ -7,7 +7,7 @@ use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http1::client;
@@ -100,7 +100,7 @@ impl ClientHandshake {
     /// Starts a WebSocket handshake for `target` on `host`, with the additional headers in `more`.
     pub fn new(
         now: Instant,
-        rng: &mut Dice,
+        rng: &mut Rng,
         host: &str,
         target: &str,
         more: &Fields,
@@ -114,7 +114,7 @@ impl ClientHandshake {
     /// response is read, because the user needs its error code.
     pub(crate) fn for_tcp(
         now: Instant,
-        rng: &mut Dice,
+        rng: &mut Rng,
         host: &str,
         target: &str,
         more: &Fields,

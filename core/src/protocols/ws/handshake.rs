@@ -6,7 +6,7 @@
 use super::codec;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, elements};
 use data_encoding::BASE64;
 use http::{Method, StatusCode};
@@ -22,13 +22,13 @@ const NONCE: usize = 16;
 
 /// Builds the client's handshake request for `target` on `host`. The HTTP/1 client adds the
 /// `Connection` header. Returns the head and the key, which [`check`] needs to verify the response.
-pub fn request(rng: &mut Dice, host: &str, target: &str) -> (RequestHead, String) {
+pub fn request(rng: &mut Rng, host: &str, target: &str) -> (RequestHead, String) {
     request_with(rng, host, target, SUBPROTOCOL)
 }
 
 /// Like [`request`], for any subprotocol.
 pub(crate) fn request_with(
-    rng: &mut Dice,
+    rng: &mut Rng,
     host: &str,
     target: &str,
     subprotocol: &str,
@@ -44,8 +44,8 @@ pub(crate) fn request_with(
 }
 
 /// Generates a random `Sec-WebSocket-Key` value.
-pub(crate) fn key(rng: &mut Dice) -> String {
-    let nonce = (u128::from(rng.long()) << 64) | u128::from(rng.long());
+pub(crate) fn key(rng: &mut Rng) -> String {
+    let nonce = (u128::from(rng.next_u64()) << 64) | u128::from(rng.next_u64());
     BASE64.encode(&nonce.to_le_bytes())
 }
 

@@ -2,7 +2,7 @@
 
 use super::codec::Key;
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 
 /// A deterministic sequence of masking keys derived from a seed.
 #[derive(Debug)]
@@ -11,7 +11,7 @@ pub(super) struct MaskingKeys {
     generated: u64,
     /// The RNG, which is dropped while the connection is idle because it is six times as large as
     /// the other fields.
-    rng: Option<Box<Dice>>,
+    rng: Option<Box<Rng>>,
 }
 
 impl MaskingKeys {
@@ -22,7 +22,7 @@ impl MaskingKeys {
     pub(super) fn next(&mut self) -> Key {
         let rng = self.rng.get_or_insert_with(|| Box::new(self.seed.rng_after(self.generated)));
         self.generated += 1;
-        rng.word().to_le_bytes()
+        rng.next_u32().to_le_bytes()
     }
 
     /// Drops the RNG to save memory. The key sequence later resumes at the same position.
@@ -37,9 +37,10 @@ mod tests {
 
     #[test]
     fn masking_key_sequence_continues_after_shrinking() {
-        let (mut masks, mut rng) = (MaskingKeys::new(Seed::from_u64(1)), Seed::from_u64(1).roll());
+        let (mut masks, mut rng) =
+            (MaskingKeys::new(Seed::from_u64(1)), Seed::from_u64(1).into_rng());
         for at in 0..1_000 {
-            assert_eq!(masks.next(), rng.word().to_le_bytes());
+            assert_eq!(masks.next(), rng.next_u32().to_le_bytes());
             if at % 101 < 3 {
                 masks.shrink();
             }

@@ -1,6 +1,6 @@
 use super::*;
 use crate::basics::id::InstanceId;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::varint::{narrow, wide};
 
 /// An endpoint whose calls go to a random target of the best rank.
@@ -9,7 +9,7 @@ struct Rig {
     endpoint: RouteKey,
     group: Vec<Upstream>,
     now: Instant,
-    dice: Dice,
+    rng: Rng,
     ejections: usize,
 }
 
@@ -21,7 +21,7 @@ impl Rig {
             endpoint: "a".parse().unwrap(),
             group: (0..targets).map(target).collect(),
             now: Instant::ZERO,
-            dice: Seed::from_u64(targets).roll(),
+            rng: Seed::from_u64(targets).into_rng(),
             ejections: 0,
         }
     }
@@ -36,14 +36,14 @@ impl Rig {
     }
 
     /// Sends a call after `pause`, and returns the index of its target.
-    fn call(&mut self, pause: Duration, verdict: impl Fn(usize, &mut Dice) -> Verdict) -> usize {
+    fn call(&mut self, pause: Duration, verdict: impl Fn(usize, &mut Rng) -> Verdict) -> usize {
         self.now = self.now + pause;
         let ranks = self.ranks();
         let best: Vec<_> =
             (0..ranks.len()).filter(|at| ranks.iter().all(|one| *one >= ranks[*at])).collect();
-        let at = best[narrow(self.dice.below(wide(best.len())))];
+        let at = best[narrow(self.rng.below(wide(best.len())))];
         let purpose = self.outliers.begin(self.now, &self.endpoint, self.group[at].place);
-        let verdict = verdict(at, &mut self.dice);
+        let verdict = verdict(at, &mut self.rng);
         self.outliers.record(self.now, &self.endpoint, self.group[at], purpose, verdict);
         while let Some(change) = self.outliers.poll() {
             self.ejections += usize::from(change.cause.is_some());
@@ -54,12 +54,12 @@ impl Rig {
 
 const PAUSE: Duration = Duration::from_millis(10);
 
-fn first_fails(at: usize, _: &mut Dice) -> Verdict {
+fn first_fails(at: usize, _: &mut Rng) -> Verdict {
     if at == 0 { Verdict::Failure } else { Verdict::Success }
 }
 
-fn fails(percent: u64, dice: &mut Dice) -> Verdict {
-    if dice.below(100) < percent { Verdict::Failure } else { Verdict::Success }
+fn fails(percent: u64, rng: &mut Rng) -> Verdict {
+    if rng.below(100) < percent { Verdict::Failure } else { Verdict::Success }
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn errors_on_every_target_leave_the_load_balanced() {
     {
         let mut rig = Rig::new(targets);
         let mut counts = alloc::vec![0; narrow(targets)];
-        (0..4_000).for_each(|_| counts[rig.call(PAUSE, |_, dice| fails(percent, dice))] += 1);
+        (0..4_000).for_each(|_| counts[rig.call(PAUSE, |_, rng| fails(percent, rng))] += 1);
         let fair = 4_000 / targets;
         assert!(counts.iter().all(|count| *count > fair * 8 / 10), "{percent}%: {counts:?}");
         assert!(rig.ejections <= narrow(targets), "{percent}%: {}", rig.ejections);
@@ -112,7 +112,7 @@ fn errors_on_every_target_leave_the_load_balanced() {
 fn a_target_that_fails_much_more_often_is_ejected_despite_errors_elsewhere() {
     for (own, others, most) in [(100, 15, 100), (60, 0, 300)] {
         let mut rig = Rig::new(2);
-        let verdict = |at, dice: &mut Dice| fails(if at == 0 { own } else { others }, dice);
+        let verdict = |at, rng: &mut Rng| fails(if at == 0 { own } else { others }, rng);
         let calls = (0..4_000).filter(|_| rig.call(PAUSE, verdict) == 0).count();
         assert!(calls < most, "{own}% and {others}%: {calls}");
     }
@@ -123,7 +123,7 @@ fn an_ejected_target_returns_when_the_others_fail() {
     for (verdict, most) in [(Verdict::Unreachable, 10), (Verdict::Failure, 30)] {
         let mut rig = Rig::new(2);
         (0..7_000).for_each(|_| _ = rig.call(PAUSE, first_fails));
-        let swapped = |at, _: &mut Dice| if at == 0 { Verdict::Success } else { verdict };
+        let swapped = |at, _: &mut Rng| if at == 0 { Verdict::Success } else { verdict };
         let failed = (0..300).filter(|_| rig.call(PAUSE, swapped) == 1).count();
         assert!(failed < most, "{verdict:?}: {failed}");
     }

@@ -5,7 +5,7 @@ use super::schedule::{FIRST, OLDER, SETTLED, Schedule};
 use super::site::{Site, proof_name};
 use super::{Answer, Lookup};
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
 use crate::cluster::management::domain::{Claim, Reach, challenge_subject, split_key};
 use crate::cluster::management::{Domain, DomainIndex, Entry, Index, owner};
@@ -20,7 +20,7 @@ pub(in crate::server) struct Checker {
     pub(in crate::server) site: Site,
     pub(super) certificates: Certificates,
     schedule: Schedule,
-    rng: Dice,
+    rng: Rng,
 }
 
 impl Checker {
@@ -29,7 +29,7 @@ impl Checker {
             site: Site::new(config),
             certificates: Certificates::new(config.acme),
             schedule: Schedule::default(),
-            rng: seed.fork("domains").roll(),
+            rng: seed.fork("domains").into_rng(),
         }
     }
 
@@ -77,7 +77,7 @@ impl Checker {
         let proof = needs_text.then(|| proof_name(host));
         let challenge = self.site.challenge_record(host).map(|(name, _)| name);
         // Only a wildcard record answers for a random label.
-        let sample = |parent| format!("pico-{:08x}.{parent}", self.rng.word());
+        let sample = |parent| format!("pico-{:08x}.{parent}", self.rng.next_u32());
         let host = host.strip_prefix("*.").map_or_else(|| host.into(), sample);
         let cluster = index.domains.endpoint(&key).map(|it| self.site.targets(it));
         Some(Lookup { id, host, proof, challenge, cluster: cluster.unwrap_or_default() })

@@ -11,7 +11,7 @@ use crate::access::login::cookie::Cookie;
 use crate::access::login::{AllowList, Identity, query};
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::basics::varint::{self, Cursor};
 use crate::protocols::head::{Fields, RequestHead};
 use crate::proxy::answer::{self, Reply};
@@ -27,7 +27,7 @@ pub(crate) struct Flow<'a> {
     pub(crate) public: &'a PublicUrl,
     /// The current time, in Unix seconds.
     pub(crate) now: u64,
-    pub(crate) rng: &'a mut Dice,
+    pub(crate) rng: &'a mut Rng,
     /// What the step reports to the log.
     pub(crate) notice: Option<Notice>,
 }

@@ -1,7 +1,7 @@
 //! Authenticated encryption of the values that travel through the browser.
 
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use blake2::{Blake2s256, Digest as _};
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
@@ -34,7 +34,7 @@ impl Keys {
     }
 
     /// Encrypts `plaintext`, so that it can be decrypted only with the same `context`.
-    pub(super) fn seal(&self, rng: &mut Dice, context: &str, plaintext: &[u8]) -> String {
+    pub(super) fn seal(&self, rng: &mut Rng, context: &str, plaintext: &[u8]) -> String {
         let key = self.0.first().expect("`derive` requires a secret");
         let nonce: [u8; NONCE_BYTES] = random(rng);
         let ciphertext = XChaCha20Poly1305::new(&key.bytes.into())
@@ -77,9 +77,9 @@ pub(super) fn digest<'a, const N: usize>(parts: impl IntoIterator<Item = &'a [u8
     *hash.first_chunk().expect("callers take at most 32 bytes")
 }
 
-pub(super) fn random<const N: usize>(rng: &mut Dice) -> [u8; N] {
+pub(super) fn random<const N: usize>(rng: &mut Rng) -> [u8; N] {
     core::array::from_fn(|_| {
-        let [byte, ..] = rng.word().to_le_bytes();
+        let [byte, ..] = rng.next_u32().to_le_bytes();
         byte
     })
 }

@@ -8,7 +8,7 @@ use crate::access::auth::{Revocation, Revoked, TokenName};
 use crate::access::login::cookie::Cookie;
 use crate::access::login::{AllowList, Identity, wire};
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::basics::varint::{self, Cursor};
 use crate::protocols::head::Fields;
 
@@ -82,7 +82,7 @@ impl Session {
     }
 
     /// Sets the session cookie in a response.
-    pub(super) fn write(&self, fields: &mut Fields, site: &Site, login: &Settings, rng: &mut Dice) {
+    pub(super) fn write(&self, fields: &mut Fields, site: &Site, login: &Settings, rng: &mut Rng) {
         let mut bytes = Vec::new();
         self.encode(&mut bytes);
         let value = login.keys.seal(rng, &site.context(PURPOSE), &bytes);

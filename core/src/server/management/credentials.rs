@@ -181,7 +181,7 @@ fn has_older_node(tx: &Transaction<'_>) -> bool {
 
 /// Chooses the ID of a credential. An `Idempotency-Key` determines at least its first 12 digits.
 fn new_id(tx: &mut Transaction<'_>, name: &str) -> Result<String, Error> {
-    let (random, prefix) = (tx.rng.long(), credential_prefix(name));
+    let (random, prefix) = (tx.rng.next_u64(), credential_prefix(name));
     let key = tx.command.head.fields.get("idempotency-key").filter(|key| !key.is_empty());
     let salt = format!("{prefix}{}/", tx.epoch(name));
     let id = key.map_or(random, |key| splitmix64(fnv1a(&[salt.as_bytes(), key].concat())));

@@ -5,7 +5,7 @@ use super::{Command, Error, Output, TURNS_SINCE, Transaction, audit};
 use crate::access::auth::{self, Revocation};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
 use crate::cluster::gossip;
@@ -37,7 +37,7 @@ pub(in crate::server) struct Management {
     has_copy: bool,
     /// Requests that wait for gossip, each with the time of its next attempt.
     deferred: VecDeque<(Instant, Arc<Request>)>,
-    rng: Dice,
+    rng: Rng,
     /// This node's ID in version vectors.
     writer: u32,
     actions: VecDeque<Action>,
@@ -91,8 +91,8 @@ impl Management {
             has_objects,
             has_copy: has_objects,
             deferred: VecDeque::new(),
-            rng: seed.fork_at("credentials", instance).roll(),
-            writer: seed.fork_at("writer", instance).roll().word(),
+            rng: seed.fork_at("credentials", instance).into_rng(),
+            writer: seed.fork_at("writer", instance).into_rng().next_u32(),
             actions: VecDeque::new(),
         }
     }

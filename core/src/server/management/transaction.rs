@@ -5,7 +5,7 @@ use super::{Body, Command, Error, Output, PORTS_SINCE, Surroundings};
 use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::seed::{Dice, fnv1a};
+use crate::basics::seed::{Rng, fnv1a};
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management::{Change, Common};
@@ -30,7 +30,7 @@ pub(in crate::server) struct Transaction<'a> {
     pub(super) index: &'a Index,
     pub(super) domains: &'a mut Checker,
     pub(super) peers: &'a Peers,
-    pub(super) rng: &'a mut Dice,
+    pub(super) rng: &'a mut Rng,
     /// This node's ID in version vectors.
     pub(super) writer: u32,
     /// The records to send to the other nodes.

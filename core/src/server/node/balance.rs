@@ -3,7 +3,7 @@
 
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::seed::Dice;
+use crate::basics::seed::Rng;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
@@ -37,7 +37,7 @@ pub(super) struct Balance {
     /// When another node last joined the cluster.
     joined: Option<Instant>,
     next: Option<Instant>,
-    dice: Dice,
+    rng: Rng,
 }
 
 /// A batch of upstreams that were asked to move.
@@ -65,7 +65,7 @@ pub(super) struct Surplus {
 
 impl Balance {
     /// Creates a rebalancer with no upstreams.
-    pub(super) fn new(settings: Rebalance, workers: u16, dice: Dice) -> Self {
+    pub(super) fn new(settings: Rebalance, workers: u16, rng: Rng) -> Self {
         Self {
             settings,
             own: 0,
@@ -78,7 +78,7 @@ impl Balance {
             peers: SortedSet::new(),
             joined: None,
             next: None,
-            dice,
+            rng,
         }
     }
 
@@ -208,7 +208,7 @@ impl Balance {
         let mut total: u64 = left.iter().sum();
         let mut dealt = alloc::vec![0; left.len()];
         for _ in 0..count.min(total) {
-            let mut at = self.dice.below(total);
+            let mut at = self.rng.below(total);
             for (left, dealt) in left.iter_mut().zip(&mut dealt) {
                 if at < *left {
                     *left -= 1;

@@ -173,8 +173,8 @@ impl OutboundLink {
             more.push(super::ENFORCES_OBJECTS.as_bytes(), b"1");
         }
         let limits = Arc::clone(&self.config.limits);
-        let mut dice = self.seed.fork("key").roll();
-        let handshake = ClientHandshake::new(now, &mut dice, &self.host, LINK_PATH, &more, limits);
+        let mut rng = self.seed.fork("key").into_rng();
+        let handshake = ClientHandshake::new(now, &mut rng, &self.host, LINK_PATH, &more, limits);
         self.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake.for_link())));
     }
 

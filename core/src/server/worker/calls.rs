@@ -87,9 +87,9 @@ impl Worker {
                     last_resorts.first()?;
                     let mut preferred = upstreams.to_vec();
                     preferred.retain(|upstream| !last_resorts.contains(&upstream.place));
-                    choose(&preferred, &self.loads, standing, tried, &mut self.dice)
+                    choose(&preferred, &self.loads, standing, tried, &mut self.rng)
                 })
-                .or_else(|| choose(upstreams, &self.loads, standing, tried, &mut self.dice))
+                .or_else(|| choose(upstreams, &self.loads, standing, tried, &mut self.rng))
         };
         let mut find = |refused_at: &[FailedAttempt]| {
             let others =
@@ -140,7 +140,7 @@ impl Worker {
             .filter(|target| !(tried.contains(target) || forwarded && target.is_remote()))
             .partition(|target| self.links.is_healthy(now, *target, &self.loads));
         let targets = if healthy.is_empty() { others } else { healthy };
-        let target = targets.get(narrow(self.dice.below(wide(targets.len())))).copied();
+        let target = targets.get(narrow(self.rng.below(wide(targets.len())))).copied();
         let found =
             target.map(|target| Placement { target, holder: None, endpoint, head: head.clone() });
         if let (true, Some(target)) = (self.placed(call, found), target) {

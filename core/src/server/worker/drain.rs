@@ -111,7 +111,7 @@ impl Worker {
         let mut movable: Vec<ConnId> = movable.collect();
         let mut idle = Vec::new();
         for _ in 0..count.min(wide(movable.len())) {
-            let conn = movable.swap_remove(narrow(self.rebalance_dice.below(wide(movable.len()))));
+            let conn = movable.swap_remove(narrow(self.rebalance_rng.below(wide(movable.len()))));
             // Repeated requests would leave a busy agent with too many draining tunnels.
             idle.extend(self.conns.agent(conn).and_then(AgentConnection::key_if_idle).cloned());
             self.ask_to_move(conn);

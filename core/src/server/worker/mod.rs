@@ -42,7 +42,7 @@ use crate::basics::id::{ConnId, ConnIds, Side, WorkerId};
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
@@ -109,9 +109,9 @@ pub struct Worker {
     /// The latest wall-clock time from the driver, if any.
     unix_time: Option<UnixTime>,
     seed: Seed,
-    dice: Dice,
+    rng: Rng,
     /// The RNG that selects agents to move when rebalancing, and connections to shed.
-    rebalance_dice: Dice,
+    rebalance_rng: Rng,
     accepted: u64,
     /// The facts about the connection that the driver reports next.
     accepting: Option<(ConnId, Box<ConnectionInfo>)>,
@@ -174,8 +174,8 @@ impl Worker {
             events: Events::default(),
             clock: Monotonic::starting_at(now),
             unix_time: None,
-            dice: seed.fork("dice").roll(),
-            rebalance_dice: seed.fork("lots").roll(),
+            rng: seed.fork("dice").into_rng(),
+            rebalance_rng: seed.fork("lots").into_rng(),
             authorizer: Authorizer::new(&seed),
             seed,
             accepted: 0,
@@ -230,7 +230,7 @@ impl Worker {
         let me = (self.id, conn);
         let kind = match port {
             Port::Proxy | Port::Redirect => {
-                let mut client = Client::new(now, me, peer, self.dice.long(), admission);
+                let mut client = Client::new(now, me, peer, self.rng.next_u64(), admission);
                 if port == Port::Redirect {
                     client.redirect = Some(self.config.https_port.unwrap_or(443));
                 }

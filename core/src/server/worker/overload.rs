@@ -44,7 +44,7 @@ impl Worker {
     /// Expires one in [`SHED_ONE_IN`] candidates. The first is random, so that a connection that
     /// cannot move is not selected every time.
     fn expire_some(&mut self, candidates: &[ConnId]) {
-        let first = self.rebalance_dice.below(wide(candidates.len().min(SHED_ONE_IN)));
+        let first = self.rebalance_rng.below(wide(candidates.len().min(SHED_ONE_IN)));
         for conn in candidates.iter().skip(narrow(first)).step_by(SHED_ONE_IN) {
             self.expire(*conn);
         }

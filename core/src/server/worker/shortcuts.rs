@@ -75,7 +75,7 @@ impl Worker {
         let rank = |target| ranking.rank(target);
         if let Target::Node(instance) = chosen.place
             && let Some(shortcut) =
-                self.routes.choose_shortcut(endpoint, chosen, &self.loads, rank, &mut self.dice)
+                self.routes.choose_shortcut(endpoint, chosen, &self.loads, rank, &mut self.rng)
             && self.is_healthy(chosen.place)
         {
             return (shortcut, Some(instance));
@@ -155,7 +155,8 @@ impl Worker {
             }
             let limits = || Arc::clone(&self.config.limits);
             let (host, target) = (to.to_string(), format!("/pico/v1/listener/{}", key.id));
-            let asks = ClientHandshake::new(now, &mut seed.roll(), &host, &target, &more, limits());
+            let asks =
+                ClientHandshake::new(now, &mut seed.into_rng(), &host, &target, &more, limits());
             let half = SpliceHalf::to_node(now, conn, asks, limits());
             self.conns.insert(other, Entry::new(Kind::Splice(Box::new(half))));
             let mut half = SpliceHalf::of_agent(now, other, outbox, limits());

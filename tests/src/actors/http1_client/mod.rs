@@ -118,9 +118,9 @@ impl Http1Client {
     /// Schedules the next request of a connection slot (lane) after a short random delay.
     fn pause(&mut self, lane: usize) {
         let Some(id) = self.lanes[lane].queue.front() else { return self.close_if_unneeded(lane) };
-        let mut dice = self.seed.fork_at("pause", *id).roll();
-        let most = *dice.pick(&[0, 1, 100]);
-        let span = dice.span(Duration::ZERO, Duration::from_millis(most));
+        let mut rng = self.seed.fork_at("pause", *id).into_rng();
+        let most = *rng.pick(&[0, 1, 100]);
+        let span = rng.span(Duration::ZERO, Duration::from_millis(most));
         self.io.timers.set(Key::Begin(lane), self.io.clock.now() + span);
     }
 
@@ -169,8 +169,8 @@ impl Http1Client {
         let plan = self.config.work.plan(id);
         if plan.can_be_pipelined() {
             let now = self.io.clock.now();
-            let dice = self.seed.fork_at("request", id).roll();
-            self.enqueue(conn, Exchange::new(plan, dice, due, now));
+            let rng = self.seed.fork_at("request", id).into_rng();
+            self.enqueue(conn, Exchange::new(plan, rng, due, now));
             self.pump(conn);
             return true;
         }
@@ -214,8 +214,8 @@ impl Http1Client {
         }
         let conn = self.lanes[lane].conn.unwrap_or_else(|| self.connect(lane));
         for (id, plan) in requests {
-            let dice = self.seed.fork_at("request", id).roll();
-            self.enqueue(conn, Exchange::new(plan, dice, due, now));
+            let rng = self.seed.fork_at("request", id).into_rng();
+            self.enqueue(conn, Exchange::new(plan, rng, due, now));
         }
         self.io.timers.set(Key::GiveUp(conn), now + GIVE_UP);
         if let Some(abort) = abort {

@@ -121,9 +121,9 @@ impl Http2Client {
             let place = u32::try_from(self.config.place(id)).unwrap_or(u32::MAX);
             self.actor_clock.local() + every.saturating_mul(place)
         } else if self.calls.len() < self.config.lanes * STREAMS_PER_LANE {
-            let mut dice = self.seed.fork_at("pause", id).roll();
-            let most = *dice.pick(&[0, 1, 100]);
-            now + dice.span(Duration::ZERO, Duration::from_millis(most))
+            let mut rng = self.seed.fork_at("pause", id).into_rng();
+            let most = *rng.pick(&[0, 1, 100]);
+            now + rng.span(Duration::ZERO, Duration::from_millis(most))
         } else {
             return;
         };
@@ -149,8 +149,8 @@ impl Http2Client {
     }
 
     fn exchange(&self, id: u64, due: Instant, began: Instant) -> Exchange {
-        let dice = self.seed.fork_at("request", id).roll();
-        Exchange::new(self.config.work.plan(id), dice, due, began).with_http2()
+        let rng = self.seed.fork_at("request", id).into_rng();
+        Exchange::new(self.config.work.plan(id), rng, due, began).with_http2()
     }
 
     /// Assigns waiting requests to streams, opening a connection if none is usable.

@@ -74,9 +74,9 @@ impl Service {
         while self.io.timers.get(Key::Write(conn)).is_none()
             && let Some((job, outbox)) = self.io.conns.get_mut(conn).and_then(current_job)
             && outbox.len() < OUTBOX_MAX
-            && let Job { plan, dice, answer: Some(answer), put, .. } = job
+            && let Job { plan, rng, answer: Some(answer), put, .. } = job
         {
-            match answer.step(dice, |at, len| defect.bytes(plan, at, len)) {
+            match answer.step(rng, |at, len| defect.bytes(plan, at, len)) {
                 Step::Bytes(bytes) => {
                     outbox.put(&bytes);
                     *put += bytes.len() as u64;

@@ -11,7 +11,7 @@ use crate::case::Kind;
 use core::time::Duration;
 use pico_core::host::Held;
 use pico_core::id::ConnId;
-use pico_core::{Dice, Outbox};
+use pico_core::{Outbox, Rng};
 use std::rc::Rc;
 
 /// A request that the service is handling.
@@ -19,7 +19,7 @@ use std::rc::Rc;
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Job {
     pub(super) plan: Rc<Plan>,
-    pub(super) dice: Dice,
+    pub(super) rng: Rng,
     pub(super) flow: Flow,
     pub(super) complete: bool,
     /// Whether the peer may send the body: `100 Continue` was sent or was not requested.
@@ -122,7 +122,7 @@ impl Service {
         flow.wait(now);
         connection.job = Some(Job {
             plan,
-            dice: self.seed.fork_at("job", id).roll(),
+            rng: self.seed.fork_at("job", id).into_rng(),
             flow,
             complete: false,
             continued: !expects,

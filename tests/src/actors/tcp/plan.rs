@@ -49,16 +49,16 @@ impl Plans {
 
     /// Returns the plan of connection `id`.
     pub fn of(&self, id: u64) -> Plan {
-        let mut dice = self.seed.fork_at("connection", id).roll();
-        let (waits, resets) = (dice.index(4), dice.index(12));
+        let mut rng = self.seed.fork_at("connection", id).into_rng();
+        let (waits, resets) = (rng.index(4), rng.index(12));
         let [client, service] = [0, 1].map(|end| Script {
-            bytes: dice.piece(self.bytes_max + 1) - 1,
+            bytes: rng.piece(self.bytes_max + 1) - 1,
             resets: resets == end,
             waits_for_fin: waits == end,
-            pause: *dice.pick(&PAUSES),
-            key: dice.long(),
+            pause: *rng.pick(&PAUSES),
+            key: rng.next_u64(),
         });
-        Plan { endpoint: dice.index(self.endpoints), eager: dice.chance(1, 2), client, service }
+        Plan { endpoint: rng.index(self.endpoints), eager: rng.chance(1, 2), client, service }
     }
 }
 

@@ -6,17 +6,17 @@
 use super::When;
 use crate::case::{Answer, Case, Fault, Intrusion, Join, Shape, Span, Traffic};
 use crate::draw::Draw as _;
-use pico_core::{Dice, Seed};
+use pico_core::{Rng, Seed};
 
 /// Picks a random number of nodes, biased toward small clusters.
 pub(super) fn nodes(root: &Seed, most: usize) -> usize {
-    let mut dice = root.fork("nodes").roll();
-    let nodes = match dice.below(16) {
+    let mut rng = root.fork("nodes").into_rng();
+    let nodes = match rng.below(16) {
         0..=5 => 1,
         6..=8 => 2,
         9..=11 => 3,
-        12..=13 => 4 + dice.index(3),
-        _ => 2 + dice.index(most.max(2) - 1),
+        12..=13 => 4 + rng.index(3),
+        _ => 2 + rng.index(most.max(2) - 1),
     };
     nodes.min(most)
 }
@@ -24,11 +24,11 @@ pub(super) fn nodes(root: &Seed, most: usize) -> usize {
 /// Picks the cluster options: the discovery method, name length, mixed versions and gossip-only
 /// mode.
 pub(super) fn shape(root: &Seed, shape: &mut Shape) {
-    let mut dice = root.fork("cluster").roll();
-    shape.join = if dice.chance(1, 2) { Join::Name } else { Join::First };
-    shape.name_bytes = if dice.chance(1, 8) { 64 } else { 0 };
-    shape.mixed = dice.chance(1, 8);
-    shape.gossip_only |= dice.chance(1, 6);
+    let mut rng = root.fork("cluster").into_rng();
+    shape.join = if rng.chance(1, 2) { Join::Name } else { Join::First };
+    shape.name_bytes = if rng.chance(1, 8) { 64 } else { 0 };
+    shape.mixed = rng.chance(1, 8);
+    shape.gossip_only |= rng.chance(1, 6);
 }
 
 /// The categories of cluster faults. Each category is enabled or disabled for a whole run.
@@ -74,36 +74,36 @@ pub(super) fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     if super::is_shutdown_only(root) {
         return Vec::new();
     }
-    let mut dice = root.fork("cluster-kinds").roll();
-    let on: Vec<Category> = CATEGORIES.into_iter().filter(|_| dice.chance(1, 4)).collect();
+    let mut rng = root.fork("cluster-kinds").into_rng();
+    let on: Vec<Category> = CATEGORIES.into_iter().filter(|_| rng.chance(1, 4)).collect();
     if on.is_empty() || case.shape.nodes < 2 {
         return Vec::new();
     }
-    let count = dice.between(0, most / 2);
+    let count = rng.between(0, most / 2);
     let draw = |at| {
-        let dice = &mut root.fork_at("plight", at).roll();
-        let when = When::draw(case, dice, &mut root.fork_at("plight-begins", at).roll());
-        fault(case, &on, &when, dice)
+        let rng = &mut root.fork_at("plight", at).into_rng();
+        let when = When::draw(case, rng, &mut root.fork_at("plight-begins", at).into_rng());
+        fault(case, &on, &when, rng)
     };
     (0..count).flat_map(draw).collect()
 }
 
-fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Vec<Fault> {
+fn fault(case: &Case, on: &[Category], when: &When, rng: &mut Rng) -> Vec<Fault> {
     let When { at, lasts } = *when;
-    let [who, other] = two(case.shape.nodes, dice);
+    let [who, other] = two(case.shape.nodes, rng);
     let cut = |from: String, to: String, both, only, flaps| {
         vec![Fault::Cut { from, to, both, only, at, lasts, flaps }]
     };
     let (all, nodes) = (Traffic::All, || "nodes".to_owned());
-    match *dice.pick(on) {
+    match *rng.pick(on) {
         Category::QuickRestart => {
             // Restart the node before the other nodes declare it dead.
-            let back = Some(Span::millis(dice.between(50, 4_000)));
-            let who = if dice.chance(1, 8) { nodes() } else { who };
+            let back = Some(Span::millis(rng.between(50, 4_000)));
+            let who = if rng.chance(1, 8) { nodes() } else { who };
             vec![Fault::Crash { who, at, back, renamed: false }]
         }
         Category::ClockBack => {
-            let by = *dice.pick(&[Span::millis(5), Span::secs(30), Span::secs(86_400 * 365)]);
+            let by = *rng.pick(&[Span::millis(5), Span::secs(30), Span::secs(86_400 * 365)]);
             let back = Some(Span(lasts.0.min(Span::secs(5).0)));
             let crash = Fault::Crash { who: who.clone(), at, back, renamed: false };
             vec![Fault::ClockBack { who, at, by }, crash]
@@ -111,34 +111,34 @@ fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Vec<Faul
         Category::Namesake => vec![Fault::Namesake { who, of: other, at, lasts }],
         Category::Recycled => vec![Fault::Recycled { who, at, lasts }],
         Category::Intruder => {
-            let who = if dice.chance(1, 2) { nodes() } else { who };
-            vec![Fault::Intruder { who, how: *dice.pick(&Intrusion::ALL), at, lasts }]
+            let who = if rng.chance(1, 2) { nodes() } else { who };
+            vec![Fault::Intruder { who, how: *rng.pick(&Intrusion::ALL), at, lasts }]
         }
         Category::Churn if case.shape.gossip_only => {
-            vec![Fault::Churn { who, at, endpoints: *dice.pick(&[10, 1_000, 20_000]) }]
+            vec![Fault::Churn { who, at, endpoints: *rng.pick(&[10, 1_000, 20_000]) }]
         }
         Category::Churn => Vec::new(),
         Category::Halves => {
-            let (one, rest) = parts(case.shape.nodes, dice);
+            let (one, rest) = parts(case.shape.nodes, rng);
             cut(one, rest, true, all, None)
         }
         // Partition two nodes from each other only. Every other node can still reach both.
         Category::Pair => cut(who, other, true, all, None),
         Category::OneWay => {
-            let to = if dice.chance(1, 2) { nodes() } else { other };
+            let to = if rng.chance(1, 2) { nodes() } else { other };
             cut(who, to, false, all, None)
         }
         Category::NoDatagrams => {
-            let (from, to) = if dice.chance(1, 2) { (nodes(), nodes()) } else { (who, other) };
+            let (from, to) = if rng.chance(1, 2) { (nodes(), nodes()) } else { (who, other) };
             cut(from, to, true, Traffic::Datagrams, None)
         }
         Category::NoStreams => {
-            let (from, to) = if dice.chance(1, 2) { (nodes(), nodes()) } else { (who, other) };
+            let (from, to) = if rng.chance(1, 2) { (nodes(), nodes()) } else { (who, other) };
             cut(from, to, true, Traffic::Streams, None)
         }
         Category::Flaps => {
-            let flaps = Some(Span::millis(dice.between(50, 8_000)));
-            cut(who, other, dice.chance(1, 2), all, flaps)
+            let flaps = Some(Span::millis(rng.between(50, 8_000)));
+            cut(who, other, rng.chance(1, 2), all, flaps)
         }
         Category::Sleep => {
             let lasts = Span(lasts.0.min(Span::secs(20).0));
@@ -147,24 +147,24 @@ fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Vec<Faul
         Category::Names => {
             let answers =
                 [Answer::Fails, Answer::Never, Answer::Partial, Answer::Stale, Answer::Own];
-            let who = if dice.chance(1, 2) { nodes() } else { who };
-            vec![Fault::Names { who, at, lasts, answer: *dice.pick(&answers) }]
+            let who = if rng.chance(1, 2) { nodes() } else { who };
+            vec![Fault::Names { who, at, lasts, answer: *rng.pick(&answers) }]
         }
     }
 }
 
 /// Picks two different nodes. `nodes` must be at least 2.
-fn two(nodes: usize, dice: &mut Dice) -> [String; 2] {
-    let one = dice.index(nodes);
-    let other = (one + 1 + dice.index(nodes - 1)) % nodes;
+fn two(nodes: usize, rng: &mut Rng) -> [String; 2] {
+    let one = rng.index(nodes);
+    let other = (one + 1 + rng.index(nodes - 1)) % nodes;
     [one, other].map(|at| format!("node-{at}"))
 }
 
 /// Splits the nodes into the two sides of a partition. Sometimes one node is on neither side and
 /// can reach both.
-fn parts(nodes: usize, dice: &mut Dice) -> (String, String) {
-    let bridged = nodes > 2 && dice.chance(1, 3);
-    let cut = 1 + dice.index(nodes - 1 - usize::from(bridged));
+fn parts(nodes: usize, rng: &mut Rng) -> (String, String) {
+    let bridged = nodes > 2 && rng.chance(1, 3);
+    let cut = 1 + rng.index(nodes - 1 - usize::from(bridged));
     let names = |range: core::ops::Range<usize>| {
         range.map(|at| format!("node-{at}")).collect::<Vec<_>>().join(",")
     };

@@ -7,15 +7,15 @@ use pico_core::Seed;
 
 /// Converts half of the small clusters that have only graceful shutdowns.
 pub(super) fn apply(root: &Seed, case: &mut Case) {
-    let (mut dice, shape) = (root.fork("fleet").roll(), &mut case.shape);
-    let first = Span(case.warm_up.0 + Span::millis(dice.between(5_000, 10_000)).0);
-    let second = Span(first.0 + Span::millis(dice.between(0, 25_000)).0);
+    let (mut rng, shape) = (root.fork("fleet").into_rng(), &mut case.shape);
+    let first = Span(case.warm_up.0 + Span::millis(rng.between(5_000, 10_000)).0);
+    let second = Span(first.0 + Span::millis(rng.between(0, 25_000)).0);
     let fits = (2..=4).contains(&shape.nodes) && !shape.gossip_only && !shape.acme;
-    if !(fits && is_shutdown_only(root) && second < case.heal && dice.chance(1, 2)) {
+    if !(fits && is_shutdown_only(root) && second < case.heal && rng.chance(1, 2)) {
         return;
     }
-    shape.agents = 6 + dice.index(10);
-    (shape.endpoints, shape.accept_every) = (shape.agents, Span::millis(dice.between(200, 1_000)));
+    shape.agents = 6 + rng.index(10);
+    (shape.endpoints, shape.accept_every) = (shape.agents, Span::millis(rng.between(200, 1_000)));
     let stop =
         |who: &str, at| Fault::Stop { who: who.into(), at, back: Some(Span::secs(1)), apart: None };
     case.faults = vec![stop("node-0", first), stop("node-1", second)];

@@ -12,7 +12,7 @@ mod traffic;
 
 use super::{Answer, Case, Chance, Fault, Kind, Link, Load, Shape, Span, Way};
 use crate::draw::Draw as _;
-use pico_core::{Dice, Seed};
+use pico_core::{Rng, Seed};
 
 /// The bounds for generated cases: their maximum size and number of faults.
 #[derive(Clone, Debug)]
@@ -56,42 +56,42 @@ impl Case {
     /// disabled for the whole run.
     pub fn swarm(seed: u64, swarm: &Swarm) -> Self {
         let root = Seed::from_u64(seed).fork("case");
-        let mut dice = root.fork("shape").roll();
-        let mut shape = shape(&mut dice, &swarm.most);
+        let mut rng = root.fork("shape").into_rng();
+        let mut shape = shape(&mut rng, &swarm.most);
         shape.nodes = swarm.nodes.unwrap_or_else(|| cluster::nodes(&root, swarm.most.nodes));
-        shape.keys = shape.nodes > 1 && root.fork("keys").roll().chance(1, 2);
+        shape.keys = shape.nodes > 1 && root.fork("keys").into_rng().chance(1, 2);
         if shape.nodes > 1 {
             cluster::shape(&root, &mut shape);
         }
-        if root.fork("tunnels").roll().chance(1, 2) {
+        if root.fork("tunnels").into_rng().chance(1, 2) {
             shape.tunnels = 1;
         }
-        let mut dice = root.fork("shortcuts").roll();
-        if shape.nodes > 1 && shape.tunnels > 1 && dice.chance(2, 3) {
-            shape.shortcut_requests = *dice.pick(&[1, 3]);
+        let mut rng = root.fork("shortcuts").into_rng();
+        if shape.nodes > 1 && shape.tunnels > 1 && rng.chance(2, 3) {
+            shape.shortcut_requests = *rng.pick(&[1, 3]);
             shape.client_only_nodes = usize::from(shape.nodes > 2 && !shape.balancer);
         }
-        shape.tls = !shape.gossip_only && root.fork("tls").roll().chance(1, 4);
-        shape.http2 = !shape.gossip_only && root.fork("http2").roll().chance(1, 8);
+        shape.tls = !shape.gossip_only && root.fork("tls").into_rng().chance(1, 4);
+        shape.http2 = !shape.gossip_only && root.fork("http2").into_rng().chance(1, 8);
         shape.production_order = swarm.most.production_order;
-        shape.operator = root.fork("operator").roll().chance(1, 3);
-        let mut load = load(&mut root.fork("load").roll(), &swarm.load);
+        shape.operator = root.fork("operator").into_rng().chance(1, 3);
+        let mut load = load(&mut root.fork("load").into_rng(), &swarm.load);
         tokens::shape(&root, &mut shape, &mut load);
         state::shape(&root, &mut shape);
         traffic::shape(&root, &mut shape, &mut load);
-        shape.login = root.fork("login").roll().chance(1, 2);
+        shape.login = root.fork("login").into_rng().chance(1, 2);
         shape.login = shape.has_login();
         let lossy = swarm.faults > 0;
-        let link = link(&mut root.fork("link").roll(), lossy);
+        let link = link(&mut root.fork("link").into_rng(), lossy);
         let warm = match (shape.nodes, shape.balancer) {
             // Allow time before clients start: the nodes must form a cluster before the load
             // balancer, and then the agents, can reach them. Some cases get barely enough time.
             (2.., true) => Span::secs(16),
-            (2.., false) if root.fork("warm").roll().chance(1, 2) => Span::secs(15),
+            (2.., false) if root.fork("warm").into_rng().chance(1, 2) => Span::secs(15),
             (2.., false) | (_, true) => Span::secs(5),
             (_, false) => Span::secs(1),
         };
-        let warm_up = if dice.chance(1, 10) { Span::default() } else { warm };
+        let warm_up = if rng.chance(1, 10) { Span::default() } else { warm };
         let warm_up = Span(warm_up.0.min(swarm.heal.0 / 2));
         let case = Self { seed, shape, link, load, warm_up, heal: swarm.heal, ..Self::default() };
         let faults = all_faults(&case, swarm.faults, &root);
@@ -131,8 +131,8 @@ fn all_faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
     all
 }
 
-fn shape(dice: &mut Dice, most: &Shape) -> Shape {
-    let mut up_to = |most: usize| 1 + dice.index(most);
+fn shape(rng: &mut Rng, most: &Shape) -> Shape {
+    let mut up_to = |most: usize| 1 + rng.index(most);
     // The real node count comes from a separate RNG stream. Still consume a random number here, so
     // that existing seeds keep generating the same topologies.
     let nodes = up_to(1);
@@ -147,32 +147,32 @@ fn shape(dice: &mut Dice, most: &Shape) -> Shape {
         clients,
         lanes,
         zones,
-        balancer: dice.chance(1, 3),
-        window_bytes: *dice.pick(&[4 * 1024, 64 * 1024]),
-        outbox_bytes: *dice.pick(&[16 * 1024, 256 * 1024]),
-        drain_delay: *dice.pick(&[Span::default(), Span::secs(5)]),
+        balancer: rng.chance(1, 3),
+        window_bytes: *rng.pick(&[4 * 1024, 64 * 1024]),
+        outbox_bytes: *rng.pick(&[16 * 1024, 256 * 1024]),
+        drain_delay: *rng.pick(&[Span::default(), Span::secs(5)]),
         ..most.clone()
     }
 }
 
-fn load(dice: &mut Dice, most: &Load) -> Load {
+fn load(rng: &mut Rng, most: &Load) -> Load {
     // Leave out `Kind::Unauthorized`, which is enabled from a separate RNG stream. Consuming a
     // random number for it here would change the workloads of existing seeds.
     let kinds = most.kinds.iter().filter(|kind| **kind != Kind::Unauthorized);
-    let kinds = kinds.copied().filter(|_| dice.chance(1, 2)).collect();
-    let every = if dice.chance(1, 4) { Span::millis(20) } else { most.every };
+    let kinds = kinds.copied().filter(|_| rng.chance(1, 2)).collect();
+    let every = if rng.chance(1, 4) { Span::millis(20) } else { most.every };
     Load { every, kinds, ..most.clone() }
 }
 
-fn link(dice: &mut Dice, lossy: bool) -> Link {
-    let latency = *dice.pick(&[Span::micros(20), Span::micros(500), Span::millis(20)]);
-    let jitter = Span(latency.0 / *dice.pick(&[1, 4, 100]));
-    let loss = match dice.below(4) {
+fn link(rng: &mut Rng, lossy: bool) -> Link {
+    let latency = *rng.pick(&[Span::micros(20), Span::micros(500), Span::millis(20)]);
+    let jitter = Span(latency.0 / *rng.pick(&[1, 4, 100]));
+    let loss = match rng.below(4) {
         0 if lossy => Chance::percent(1),
         1 if lossy => Chance::percent(5),
         _ => Chance::NEVER,
     };
-    let rate = *dice.pick(&[0, 0, 0, 1_000_000, 100_000_000]);
+    let rate = *rng.pick(&[0, 0, 0, 1_000_000, 100_000_000]);
     Link { latency, jitter, loss, rate, ..Link::default() }
 }
 
@@ -214,21 +214,21 @@ const CATEGORIES: [Category; 14] = [
 
 /// Returns whether the case generated from this seed has no faults other than graceful shutdowns.
 fn is_shutdown_only(root: &Seed) -> bool {
-    root.fork("order").roll().chance(1, 8)
+    root.fork("order").into_rng().chance(1, 8)
 }
 
 fn faults(case: &Case, most: u64, root: &Seed) -> Vec<Fault> {
-    let mut dice = root.fork("kinds").roll();
-    let mut on: Vec<Category> = CATEGORIES.into_iter().filter(|_| dice.chance(1, 3)).collect();
+    let mut rng = root.fork("kinds").into_rng();
+    let mut on: Vec<Category> = CATEGORIES.into_iter().filter(|_| rng.chance(1, 3)).collect();
     // A shutdown-only case verifies that graceful shutdown alone loses no requests.
     if is_shutdown_only(root) {
         on = vec![Category::Stop];
     }
-    let count = if on.is_empty() { 0 } else { dice.between(0, most) };
+    let count = if on.is_empty() { 0 } else { rng.between(0, most) };
     let draw = |at| {
-        let dice = &mut root.fork_at("fault", at).roll();
-        let when = When::draw(case, dice, &mut root.fork_at("fault-begins", at).roll());
-        fault(case, &on, &when, dice)
+        let rng = &mut root.fork_at("fault", at).into_rng();
+        let when = When::draw(case, rng, &mut root.fork_at("fault-begins", at).into_rng());
+        fault(case, &on, &when, rng)
     };
     (0..count).map(draw).collect()
 }
@@ -244,23 +244,23 @@ impl When {
     ///
     /// Most activity happens in the first seconds, so the start time is biased toward process
     /// startup in half of the cases and toward the first requests in the other half.
-    fn draw(case: &Case, dice: &mut Dice, begins: &mut Dice) -> Self {
+    fn draw(case: &Case, rng: &mut Rng, begins: &mut Rng) -> Self {
         let heal = case.heal.0;
-        let latest = *dice.pick(&[heal / 20, heal / 4, heal]);
+        let latest = *rng.pick(&[heal / 20, heal / 4, heal]);
         let since = if begins.chance(1, 2) { case.warm_up.0 } else { Span::default().0 };
         let most = heal.saturating_sub(since + Span::millis(2).0);
-        let at = since + dice.span(Span::default().0, latest.min(most));
+        let at = since + rng.span(Span::default().0, latest.min(most));
         let rest = heal.saturating_sub(at);
-        let longest = (*dice.pick(&[rest / 20, rest])).max(Span::millis(2).0);
-        let lasts = dice.span(Span::millis(1).0, longest);
+        let longest = (*rng.pick(&[rest / 20, rest])).max(Span::millis(2).0);
+        let lasts = rng.span(Span::millis(1).0, longest);
         Self { at: Span(at), lasts: Span(lasts) }
     }
 }
 
-fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Fault {
+fn fault(case: &Case, on: &[Category], when: &When, rng: &mut Rng) -> Fault {
     let When { at, lasts } = *when;
-    let back = dice.chance(3, 4).then_some(lasts);
-    let server = |dice: &mut Dice| host(case, &["node", "agent"], dice);
+    let back = rng.chance(3, 4).then_some(lasts);
+    let server = |rng: &mut Rng| host(case, &["node", "agent"], rng);
     // Choose the roles whose outgoing connections a fault may hit. A node dials only other nodes,
     // so it qualifies only in a cluster of two or more.
     let diallers: &[&str] = if case.shape.nodes > 1 {
@@ -268,50 +268,50 @@ fn fault(case: &Case, on: &[Category], when: &When, dice: &mut Dice) -> Fault {
     } else {
         &["agent", "agent", "client"]
     };
-    let dialler = |dice: &mut Dice| host(case, diallers, dice);
-    let anyone = |dice: &mut Dice| host(case, &["node", "agent", "service", "client"], dice);
-    let dials = *dice.pick(&[1, 4, 16]);
-    let dial = dice.below(dials);
-    let way = if dice.chance(1, 2) { Way::Up } else { Way::Down };
-    let bytes = *dice.pick(&[200, 5_000, 400_000]);
-    let byte = dice.below(bytes);
-    match *dice.pick(on) {
-        Category::Crash => Fault::Crash { who: server(dice), at, back, renamed: dice.chance(1, 2) },
-        Category::PowerLoss => Fault::PowerLoss { who: server(dice), at, back },
-        Category::Stop => Fault::Stop { who: server(dice), at, back, apart: None },
-        Category::Pause => Fault::Pause { who: server(dice), at, lasts },
+    let dialler = |rng: &mut Rng| host(case, diallers, rng);
+    let anyone = |rng: &mut Rng| host(case, &["node", "agent", "service", "client"], rng);
+    let dials = *rng.pick(&[1, 4, 16]);
+    let dial = rng.below(dials);
+    let way = if rng.chance(1, 2) { Way::Up } else { Way::Down };
+    let bytes = *rng.pick(&[200, 5_000, 400_000]);
+    let byte = rng.below(bytes);
+    match *rng.pick(on) {
+        Category::Crash => Fault::Crash { who: server(rng), at, back, renamed: rng.chance(1, 2) },
+        Category::PowerLoss => Fault::PowerLoss { who: server(rng), at, back },
+        Category::Stop => Fault::Stop { who: server(rng), at, back, apart: None },
+        Category::Pause => Fault::Pause { who: server(rng), at, lasts },
         Category::Slow => {
-            Fault::Slow { who: server(dice), at, lasts, times: *dice.pick(&[3, 30, 300]) }
+            Fault::Slow { who: server(rng), at, lasts, times: *rng.pick(&[3, 30, 300]) }
         }
         Category::Drift => {
-            Fault::Drift { who: server(dice), ppm: *dice.pick(&[-5_000, -100, 100, 5_000]) }
+            Fault::Drift { who: server(rng), ppm: *rng.pick(&[-5_000, -100, 100, 5_000]) }
         }
         Category::Cut => {
-            let (from, to) = (anyone(dice), anyone(dice));
-            let flaps = dice.chance(1, 3).then(|| Span::millis(dice.between(10, 3_000)));
-            let both = dice.chance(1, 2);
+            let (from, to) = (anyone(rng), anyone(rng));
+            let flaps = rng.chance(1, 3).then(|| Span::millis(rng.between(10, 3_000)));
+            let both = rng.chance(1, 2);
             Fault::Cut { from, to, both, only: super::Traffic::All, at, lasts, flaps }
         }
         Category::Weather => {
-            let (from, to) = (anyone(dice), anyone(dice));
-            let link = degraded_link(&case.link, dice);
-            Fault::Weather { from, to, both: dice.chance(1, 2), at, lasts, link }
+            let (from, to) = (anyone(rng), anyone(rng));
+            let link = degraded_link(&case.link, rng);
+            Fault::Weather { from, to, both: rng.chance(1, 2), at, lasts, link }
         }
-        Category::Reset => Fault::Reset { who: dialler(dice), dial, way, byte },
-        Category::Stall => Fault::Stall { who: dialler(dice), dial, way, byte, lasts: Some(lasts) },
-        Category::Silence => Fault::Stall { who: dialler(dice), dial, way, byte, lasts: None },
-        Category::Refuse => Fault::Refuse { who: dialler(dice), dial },
-        Category::Blackhole => Fault::Blackhole { who: dialler(dice), dial },
+        Category::Reset => Fault::Reset { who: dialler(rng), dial, way, byte },
+        Category::Stall => Fault::Stall { who: dialler(rng), dial, way, byte, lasts: Some(lasts) },
+        Category::Silence => Fault::Stall { who: dialler(rng), dial, way, byte, lasts: None },
+        Category::Refuse => Fault::Refuse { who: dialler(rng), dial },
+        Category::Blackhole => Fault::Blackhole { who: dialler(rng), dial },
         Category::Names => {
             let answers = [Answer::Fails, Answer::Never, Answer::Partial, Answer::Stale];
-            Fault::Names { who: dialler(dice), at, lasts, answer: *dice.pick(&answers) }
+            Fault::Names { who: dialler(rng), at, lasts, answer: *rng.pick(&answers) }
         }
     }
 }
 
 /// Picks a random host with one of the given roles, or sometimes the whole group of that role.
-fn host(case: &Case, roles: &[&'static str], dice: &mut Dice) -> String {
-    let role = *dice.pick(roles);
+fn host(case: &Case, roles: &[&'static str], rng: &mut Rng) -> String {
+    let role = *rng.pick(roles);
     let hosts = case.shape.hosts();
     let of = |role: &str| -> Vec<_> {
         hosts.iter().filter(|host| host.role.name() == role).copied().collect()
@@ -322,15 +322,15 @@ fn host(case: &Case, roles: &[&'static str], dice: &mut Dice) -> String {
         hosts = of("node");
     }
     let role = hosts[0].role.name();
-    if hosts.len() > 1 && dice.chance(1, 8) {
+    if hosts.len() > 1 && rng.chance(1, 8) {
         return format!("{role}s");
     }
-    dice.pick(&hosts).name()
+    rng.pick(&hosts).name()
 }
 
-fn degraded_link(usual: &Link, dice: &mut Dice) -> Link {
+fn degraded_link(usual: &Link, rng: &mut Rng) -> Link {
     let mut link = usual.clone();
-    match dice.below(4) {
+    match rng.below(4) {
         0 => link.loss = Chance::percent(20),
         1 => (link.loss, link.burst) = (Chance::percent(5), 20),
         2 => link.latency = Span::millis(400),

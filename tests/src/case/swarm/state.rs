@@ -11,9 +11,9 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape) {
     if shape.gossip_only {
         return;
     }
-    let mut dice = root.fork("state").roll();
-    (shape.history, shape.disk) = (dice.chance(7, 8), dice.chance(2, 3));
-    shape.clock_skew = Span::secs(*dice.pick(&[0, 0, 0, 0, 2, 20]));
+    let mut rng = root.fork("state").into_rng();
+    (shape.history, shape.disk) = (rng.chance(7, 8), rng.chance(2, 3));
+    shape.clock_skew = Span::secs(*rng.pick(&[0, 0, 0, 0, 2, 20]));
     shape.cluster_queries = shape.operator;
 }
 
@@ -23,40 +23,40 @@ pub(super) fn faults(case: &Case, earlier: &[Fault], root: &Seed) -> Vec<Fault> 
     if case.shape.gossip_only || is_shutdown_only(root) {
         return Vec::new();
     }
-    let (mut dice, mut begins) =
-        (root.fork("state-faults").roll(), root.fork("state-begins").roll());
+    let (mut rng, mut begins) =
+        (root.fork("state-faults").into_rng(), root.fork("state-begins").into_rng());
     let revocations = earlier.iter().filter(|fault| matches!(fault, Fault::Revoke { .. }));
     let mut moments: Vec<_> = revocations.filter_map(Fault::at).collect();
     let mut all = Vec::new();
-    for _ in 0..if case.shape.disk { dice.below(3) } else { 0 } {
-        let When { mut at, lasts } = When::draw(case, &mut dice, &mut begins);
-        if !moments.is_empty() && dice.chance(1, 2) {
-            at = *dice.pick(&moments);
+    for _ in 0..if case.shape.disk { rng.below(3) } else { 0 } {
+        let When { mut at, lasts } = When::draw(case, &mut rng, &mut begins);
+        if !moments.is_empty() && rng.chance(1, 2) {
+            at = *rng.pick(&moments);
         }
-        let who = if dice.chance(1, 2) { "nodes".into() } else { host(case, &["node"], &mut dice) };
-        let how = *dice.pick(&[DiskFault::Full, DiskFault::Errors, DiskFault::Slow]);
+        let who = if rng.chance(1, 2) { "nodes".into() } else { host(case, &["node"], &mut rng) };
+        let how = *rng.pick(&[DiskFault::Full, DiskFault::Errors, DiskFault::Slow]);
         all.push(Fault::Disk { who, how, at, lasts });
         moments.push(at);
     }
-    if case.shape.disk && !moments.is_empty() && dice.chance(1, 2) {
-        let delay = dice.pick(&[Span::millis(100), Span::secs(8)]).0;
-        let at = Span(dice.pick(&moments).0 + dice.span(Span::default().0, delay));
-        let who = if dice.chance(2, 3) { "nodes".into() } else { host(case, &["node"], &mut dice) };
-        let back = Some(Span::millis(dice.between(50, 4_000)));
-        let outage = if dice.chance(2, 3) {
+    if case.shape.disk && !moments.is_empty() && rng.chance(1, 2) {
+        let delay = rng.pick(&[Span::millis(100), Span::secs(8)]).0;
+        let at = Span(rng.pick(&moments).0 + rng.span(Span::default().0, delay));
+        let who = if rng.chance(2, 3) { "nodes".into() } else { host(case, &["node"], &mut rng) };
+        let back = Some(Span::millis(rng.between(50, 4_000)));
+        let outage = if rng.chance(2, 3) {
             Fault::PowerLoss { who, at, back }
         } else {
             Fault::Crash { who, at, back, renamed: false }
         };
         all.extend((at < case.heal).then_some(outage));
     }
-    if dice.chance(1, 5) {
-        let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
+    if rng.chance(1, 5) {
+        let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
         // A jump is small, or exceeds the lifetime of all tokens and the retention of the history.
         // One in between would also postdate the revocations that other nodes receive.
-        let by = Span::secs(*dice.pick(&[3, 10, 30 * 86_400]));
-        let who = host(case, &["node"], &mut dice);
-        all.push(Fault::WrongDate { who, at, lasts, by, back: dice.chance(1, 2) });
+        let by = Span::secs(*rng.pick(&[3, 10, 30 * 86_400]));
+        let who = host(case, &["node"], &mut rng);
+        all.push(Fault::WrongDate { who, at, lasts, by, back: rng.chance(1, 2) });
     }
     all
 }

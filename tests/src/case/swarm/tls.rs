@@ -7,17 +7,17 @@ use crate::draw::Draw as _;
 use pico_core::Seed;
 
 pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
-    let mut dice = root.fork("tls-faults").roll();
-    let mut begins = root.fork("tls-begins").roll();
+    let mut rng = root.fork("tls-faults").into_rng();
+    let mut begins = root.fork("tls-begins").into_rng();
     let mut all = Vec::new();
-    for _ in 0..dice.below(3) {
-        let When { at, .. } = When::draw(case, &mut dice, &mut begins);
-        all.push(Fault::Renewal { who: host(case, &["node"], &mut dice), at });
+    for _ in 0..rng.below(3) {
+        let When { at, .. } = When::draw(case, &mut rng, &mut begins);
+        all.push(Fault::Renewal { who: host(case, &["node"], &mut rng), at });
     }
-    if !is_shutdown_only(root) && dice.chance(1, 4) {
-        let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
-        let who = host(case, &["agent", "client"], &mut dice);
-        let (by, back) = (Span::secs(365 * 86_400), dice.chance(1, 2));
+    if !is_shutdown_only(root) && rng.chance(1, 4) {
+        let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
+        let who = host(case, &["agent", "client"], &mut rng);
+        let (by, back) = (Span::secs(365 * 86_400), rng.chance(1, 2));
         all.push(Fault::WrongDate { who, at, lasts, by, back });
     }
     all

@@ -9,26 +9,26 @@ use pico_core::Seed;
 /// Enables token authentication in a quarter of the cases. Some lifetimes are short enough that
 /// tokens expire during the run. Most of these cases also have tenants.
 pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
-    let mut dice = root.fork("tokens").roll();
-    if !shape.gossip_only && dice.chance(1, 4) {
-        shape.token_lifetime = *dice.pick(&[Span::secs(40), Span::secs(240), Span::secs(86_400)]);
-        load.kinds.extend(dice.chance(1, 2).then_some(Kind::Unauthorized));
-        shape.tenants = shape.nodes <= 8 && dice.chance(2, 3);
-        shape.public_ports = shape.tenants && root.fork("ports").roll().chance(1, 2);
+    let mut rng = root.fork("tokens").into_rng();
+    if !shape.gossip_only && rng.chance(1, 4) {
+        shape.token_lifetime = *rng.pick(&[Span::secs(40), Span::secs(240), Span::secs(86_400)]);
+        load.kinds.extend(rng.chance(1, 2).then_some(Kind::Unauthorized));
+        shape.tenants = shape.nodes <= 8 && rng.chance(2, 3);
+        shape.public_ports = shape.tenants && root.fork("ports").into_rng().chance(1, 2);
         shape.operator |= shape.tenants;
         shape.keys |= shape.tenants && shape.nodes > 1;
     }
 }
 
 pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
-    let mut dice = root.fork("token-faults").roll();
-    let mut begins = root.fork("token-begins").roll();
-    let mut removals = root.fork("token-removals").roll();
+    let mut rng = root.fork("token-faults").into_rng();
+    let mut begins = root.fork("token-begins").into_rng();
+    let mut removals = root.fork("token-removals").into_rng();
     // Revoking a private agent's subject would also revoke its clients.
-    let count = if is_shutdown_only(root) || case.shape.private { 0 } else { dice.below(3) };
+    let count = if is_shutdown_only(root) || case.shape.private { 0 } else { rng.below(3) };
     let mut draw = || {
-        let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
-        let (who, removed) = (host(case, &["agent"], &mut dice), removals.chance(1, 2));
+        let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
+        let (who, removed) = (host(case, &["agent"], &mut rng), removals.chance(1, 2));
         Fault::Revoke { who, at, back: Some(lasts), removed }
     };
     (0..count).map(|_| draw()).collect()

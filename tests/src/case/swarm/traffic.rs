@@ -13,35 +13,35 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
     if shape.gossip_only {
         return;
     }
-    let mut dice = root.fork("traffic").roll();
+    let mut rng = root.fork("traffic").into_rng();
     // TCP connections and orders last for minutes, which are expensive in a large cluster.
     let is_small = shape.nodes <= 6;
-    shape.tcp = dice.chance(1, 7) && is_small;
-    shape.acme = dice.chance(1, 7) && is_small;
+    shape.tcp = rng.chance(1, 7) && is_small;
+    shape.acme = rng.chance(1, 7) && is_small;
     if shape.acme {
-        let mut dice = root.fork("ca").roll();
-        shape.ca_quirks = Quirk::draw(&mut dice);
-        shape.acme_renewal = dice.chance(1, 4);
+        let mut rng = root.fork("ca").into_rng();
+        shape.ca_quirks = Quirk::draw(&mut rng);
+        shape.acme_renewal = rng.chance(1, 4);
     }
     shape.disk |= shape.acme;
     shape.keys |= shape.acme && shape.nodes > 1;
-    shape.health_checks = dice.chance(1, 8) && !shape.tcp;
-    if dice.chance(if shape.tcp || shape.acme { 4 } else { 1 }, 6) {
-        shape.rules_every = *dice.pick(&[Span::millis(500), Span::secs(2), Span::secs(20)]);
-        load.every = *dice.pick(&[load.every, Span::millis(300), Span::secs(2)]);
+    shape.health_checks = rng.chance(1, 8) && !shape.tcp;
+    if rng.chance(if shape.tcp || shape.acme { 4 } else { 1 }, 6) {
+        shape.rules_every = *rng.pick(&[Span::millis(500), Span::secs(2), Span::secs(20)]);
+        load.every = *rng.pick(&[load.every, Span::millis(300), Span::secs(2)]);
     }
     if shape.tcp {
         let has_rules = shape.has_rules();
         let ways = TcpWay::ALL.into_iter().filter(|way| has_rules || !way.is_passthrough());
-        shape.tcp_ways = ways.filter(|_| dice.chance(3, 4)).collect();
-        shape.proxy_protocol = dice.chance(1, 2);
-        let mut dice = root.fork("forwarders").roll();
-        shape.forwarders = dice.chance(2, 3);
-        if shape.forwarders && !has_rules && dice.chance(2, 3) {
+        shape.tcp_ways = ways.filter(|_| rng.chance(3, 4)).collect();
+        shape.proxy_protocol = rng.chance(1, 2);
+        let mut rng = root.fork("forwarders").into_rng();
+        shape.forwarders = rng.chance(2, 3);
+        if shape.forwarders && !has_rules && rng.chance(2, 3) {
             (shape.tcp_ways, shape.proxy_protocol) = ([TcpWay::Websocket].into(), false);
         }
     }
-    if dice.chance(1, 6) {
+    if rng.chance(1, 6) {
         for quota in QUOTAS {
             let limits: &[u32] = match quota {
                 Quota::ClientConnections => &[1, 3, 100],
@@ -52,19 +52,19 @@ pub(super) fn shape(root: &Seed, shape: &mut Shape, load: &mut Load) {
                 Quota::TokenEndpoints => &[1],
                 Quota::EndpointTunnels => &[1, 100],
             };
-            let limit = (quota.key().to_owned(), *dice.pick(limits));
-            shape.quotas.extend(dice.chance(1, 2).then_some(limit));
+            let limit = (quota.key().to_owned(), *rng.pick(limits));
+            shape.quotas.extend(rng.chance(1, 2).then_some(limit));
         }
         // An agent that is refused keeps retrying, so the history would never come to rest.
         shape.history &= !shape.limits_tunnels();
     }
     // The model of the quotas assumes that each client has its own subject.
     shape.private =
-        shape.tcp && shape.quotas.is_empty() && root.fork("private").roll().chance(1, 4);
+        shape.tcp && shape.quotas.is_empty() && root.fork("private").into_rng().chance(1, 4);
     if shape.private && shape.token_lifetime.0.is_zero() {
         shape.token_lifetime = Span::secs(240);
     }
-    shape.udp = shape.tcp && !shape.private && root.fork("udp").roll().chance(1, 4);
+    shape.udp = shape.tcp && !shape.private && root.fork("udp").into_rng().chance(1, 4);
     if shape.udp {
         shape.tcp_ways = [TcpWay::FixedPort].into();
         (shape.proxy_protocol, shape.forwarders) = (false, false);
@@ -77,17 +77,17 @@ pub(super) fn faults(case: &Case, root: &Seed) -> Vec<Fault> {
     if shape.gossip_only || is_shutdown_only(root) {
         return all;
     }
-    let mut dice = root.fork("traffic-faults").roll();
-    let mut begins = root.fork("traffic-begins").roll();
-    if dice.chance(if shape.health_checks || shape.tcp { 8 } else { 1 }, 10) {
-        let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
-        all.push(Fault::Sick { who: host(case, &["service"], &mut dice), at, lasts });
+    let mut rng = root.fork("traffic-faults").into_rng();
+    let mut begins = root.fork("traffic-begins").into_rng();
+    if rng.chance(if shape.health_checks || shape.tcp { 8 } else { 1 }, 10) {
+        let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
+        all.push(Fault::Sick { who: host(case, &["service"], &mut rng), at, lasts });
     }
-    if shape.acme && dice.chance(1, 2) {
-        let When { at, lasts } = When::draw(case, &mut dice, &mut begins);
-        let (from, to) = (host(case, &["node"], &mut dice), "ca".into());
-        let only = *dice.pick(&[Traffic::All, Traffic::Datagrams]);
-        all.push(Fault::Cut { from, to, both: dice.chance(1, 2), only, at, lasts, flaps: None });
+    if shape.acme && rng.chance(1, 2) {
+        let When { at, lasts } = When::draw(case, &mut rng, &mut begins);
+        let (from, to) = (host(case, &["node"], &mut rng), "ca".into());
+        let only = *rng.pick(&[Traffic::All, Traffic::Datagrams]);
+        all.push(Fault::Cut { from, to, both: rng.chance(1, 2), only, at, lasts, flaps: None });
     }
     all
 }

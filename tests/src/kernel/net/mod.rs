@@ -102,7 +102,7 @@ struct Host {
 
 impl Net {
     pub(super) fn new(case: &Case, plan: &Plan, seed: &Seed) -> Self {
-        let rng = Rng::new(seed.fork("net").roll().long());
+        let rng = Rng::new(seed.fork("net").into_rng().next_u64());
         let paths = Paths::new(&case.link, plan.path_faults(), rng.fork(0));
         let drawn = *rng.fork(1).pick(&[4_000, 20_000, 200_000]);
         let windows = match case.link.window {

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use http::{Method, StatusCode, Version};
 use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::http1::{client, server};
-use pico_core::{Dice, Instant, Limits, Machine as _, Reason, Seed};
+use pico_core::{Instant, Limits, Machine as _, Reason, Rng, Seed};
 use std::sync::Arc;
 
 const NOW: Instant = Instant::from_nanos(1);
@@ -238,11 +238,11 @@ fn list(fields: &Fields) -> Vec<Field> {
 
 /// Splits `text` into chunks determined by `seed`.
 fn pieces(text: &[u8], seed: u64) -> Vec<&[u8]> {
-    let mut dice: Dice = Seed::from_u64(seed).roll();
+    let mut rng: Rng = Seed::from_u64(seed).into_rng();
     let mut pieces = Vec::new();
     let mut rest = text;
     while !rest.is_empty() {
-        let count = if seed == 0 { rest.len() } else { dice.piece(rest.len()) };
+        let count = if seed == 0 { rest.len() } else { rng.piece(rest.len()) };
         let (piece, others) = rest.split_at(count);
         pieces.push(piece);
         rest = others;

@@ -59,8 +59,8 @@ impl Agent {
     ) -> Self {
         let limits = Arc::new(Limits::default());
         let at = rig.accept(worker, port);
-        let mut dice = Seed::from_u64(2).roll();
-        let (mut head, key) = ws::handshake::request(&mut dice, "pico", target);
+        let mut rng = Seed::from_u64(2).into_rng();
+        let (mut head, key) = ws::handshake::request(&mut rng, "pico", target);
         for (name, value) in headers {
             head.fields.push(name.as_bytes(), value.as_bytes());
         }

@@ -38,15 +38,15 @@ impl Weather {
         };
         let mut faults: Vec<Fault> = drawn.faults.into_iter().filter(here).collect();
         let who = if shape.balancer { vec!["client-0", "balancer"] } else { vec!["client-0"] };
-        let mut dice = Seed::from_u64(number).fork("dials").roll();
-        let count = dice.between(0, most);
+        let mut rng = Seed::from_u64(number).fork("dials").into_rng();
+        let count = rng.between(0, most);
         faults.extend((0..count).map(|_| {
-            let (who, dial) = ((*dice.pick(&who)).to_owned(), dice.below(20));
-            let way = if dice.chance(1, 2) { Way::Up } else { Way::Down };
-            let bytes = *dice.pick(&[200, 5_000, 300_000]);
-            let byte = dice.below(bytes);
-            let lasts = dice.chance(1, 2).then(|| Span::millis(dice.below(5_000)));
-            match dice.below(4) {
+            let (who, dial) = ((*rng.pick(&who)).to_owned(), rng.below(20));
+            let way = if rng.chance(1, 2) { Way::Up } else { Way::Down };
+            let bytes = *rng.pick(&[200, 5_000, 300_000]);
+            let byte = rng.below(bytes);
+            let lasts = rng.chance(1, 2).then(|| Span::millis(rng.below(5_000)));
+            match rng.below(4) {
                 0 => Fault::Reset { who, dial, way, byte },
                 1 => Fault::Stall { who, dial, way, byte, lasts },
                 2 => Fault::Refuse { who, dial },

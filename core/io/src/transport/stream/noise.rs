@@ -6,7 +6,7 @@ use super::{Cluster, Event, Session};
 use bytes::{Buf as _, BytesMut};
 use pico_core::gossip::Key;
 use pico_core::log_event::HandshakeError;
-use pico_core::{Dice, Outbox, Seed};
+use pico_core::{Outbox, Rng, Seed};
 use snow::params::{CipherChoice, DHChoice, HashChoice};
 use snow::resolvers::{CryptoResolver, DefaultResolver};
 use snow::types::{Cipher, Dh, Hash, Random};
@@ -322,7 +322,7 @@ struct Resolver(Seed);
 
 impl CryptoResolver for Resolver {
     fn resolve_rng(&self) -> Option<Box<dyn Random>> {
-        Some(Box::new(SeededRng(self.0.fork("noise").roll())))
+        Some(Box::new(SeededRng(self.0.fork("noise").into_rng())))
     }
 
     fn resolve_dh(&self, choice: &DHChoice) -> Option<Box<dyn Dh>> {
@@ -338,12 +338,12 @@ impl CryptoResolver for Resolver {
     }
 }
 
-struct SeededRng(Dice);
+struct SeededRng(Rng);
 
 impl Random for SeededRng {
     fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Error> {
         for chunk in bytes.chunks_mut(8) {
-            let word = self.0.long().to_le_bytes();
+            let word = self.0.next_u64().to_le_bytes();
             chunk.copy_from_slice(&word[..chunk.len()]);
         }
         Ok(())

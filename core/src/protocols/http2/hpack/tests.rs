@@ -162,10 +162,10 @@ fn huffman_coding_round_trips_every_byte() {
     let mut text = Vec::new();
     huffman::decode(&code, &mut text).expect("encoder output is decodable");
     assert_eq!(text, all);
-    let mut dice = Seed::from_u64(1).roll();
+    let mut rng = Seed::from_u64(1).into_rng();
     for len in 0..200 {
         let some: Vec<u8> =
-            (0..len).map(|_| all[usize::try_from(dice.below(256)).unwrap()]).collect();
+            (0..len).map(|_| all[usize::try_from(rng.below(256)).unwrap()]).collect();
         let (mut code, mut text) = (Vec::new(), Vec::new());
         huffman::encode(&some, &mut code);
         assert_eq!(huffman::decode(&code, &mut text), Ok(()));

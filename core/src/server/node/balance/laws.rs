@@ -16,8 +16,8 @@ struct Node {
 }
 
 impl Node {
-    fn new(settings: Rebalance, workers: u16, dice: Dice) -> Self {
-        let (balance, ids) = (Balance::new(settings, workers, dice), ConnIds::new(Side::Accepted));
+    fn new(settings: Rebalance, workers: u16, rng: Rng) -> Self {
+        let (balance, ids) = (Balance::new(settings, workers, rng), ConnIds::new(Side::Accepted));
         Self { balance, routes: Routes::new(), ids, held: Vec::new() }
     }
 
@@ -38,17 +38,17 @@ impl Node {
     }
 
     /// Connects an agent to a random worker, for one of 20 endpoints.
-    fn connect_random(&mut self, now: Instant, dice: &mut Dice) {
-        let worker = any(dice, self.balance.tunnels.len());
-        self.connect(now, worker, endpoint(dice.below(20)), 1 + dice.below(2));
+    fn connect_random(&mut self, now: Instant, rng: &mut Rng) {
+        let worker = any(rng, self.balance.tunnels.len());
+        self.connect(now, worker, endpoint(rng.below(20)), 1 + rng.below(2));
     }
 
     /// Disconnects a random agent. Returns `false` if there is none.
-    fn disconnect_random(&mut self, now: Instant, dice: &mut Dice) -> bool {
+    fn disconnect_random(&mut self, now: Instant, rng: &mut Rng) -> bool {
         if self.held.is_empty() {
             return false;
         }
-        let (endpoint, target) = self.held.swap_remove(any(dice, self.held.len()));
+        let (endpoint, target) = self.held.swap_remove(any(rng, self.held.len()));
         self.change(now, &RouteChange { key: endpoint, target, weight: None });
         true
     }
@@ -92,41 +92,42 @@ fn endpoint(number: u64) -> RouteKey {
     alloc::format!("e{number}").parse().expect("valid endpoint ID")
 }
 
-fn any(dice: &mut Dice, count: usize) -> usize {
-    narrow(dice.below(wide(count)))
+fn any(rng: &mut Rng, count: usize) -> usize {
+    narrow(rng.below(wide(count)))
 }
 
-fn draw(dice: &mut Dice) -> Rebalance {
+fn draw(rng: &mut Rng) -> Rebalance {
     let threshold = [None, Some(0), Some(100), Some(200), Some(1000)];
-    let threshold_permille = threshold[any(dice, 5)];
-    let rate_permille = u32::try_from(dice.below(1200)).expect("small value fits");
-    Rebalance { threshold_permille, rate_permille, least: dice.below(30) }
+    let threshold_permille = threshold[any(rng, 5)];
+    let rate_permille = u32::try_from(rng.below(1200)).expect("small value fits");
+    Rebalance { threshold_permille, rate_permille, least: rng.below(30) }
 }
 
 #[test]
 fn rebalancing_respects_its_threshold_rate_and_interval() {
     for seed in 0..300 {
-        let mut dice = Seed::from_u64(seed).roll();
-        let settings = draw(&mut dice);
-        let workers = u16::try_from(1 + dice.below(4)).expect("small count fits");
-        let mut node = Node::new(settings, workers, Seed::from_u64(seed).fork("balance").roll());
+        let mut rng = Seed::from_u64(seed).into_rng();
+        let settings = draw(&mut rng);
+        let workers = u16::try_from(1 + rng.below(4)).expect("small count fits");
+        let mut node =
+            Node::new(settings, workers, Seed::from_u64(seed).fork("balance").into_rng());
         let mut now = Instant::from_nanos(1);
         let mut asked = VecDeque::new();
         let mut looked: Option<Instant> = None;
         for _ in 0..200 {
-            now = now + Duration::from_millis(dice.below(1500));
-            match dice.below(8) {
-                0..=3 => node.connect_random(now, &mut dice),
-                4 => _ = node.disconnect_random(now, &mut dice),
+            now = now + Duration::from_millis(rng.below(1500));
+            match rng.below(8) {
+                0..=3 => node.connect_random(now, &mut rng),
+                4 => _ = node.disconnect_random(now, &mut rng),
                 5 => {
-                    let (instance, number) = (1 + dice.below(4), dice.below(20));
-                    let weight = u32::try_from(dice.below(12)).expect("small value fits");
+                    let (instance, number) = (1 + rng.below(4), rng.below(20));
+                    let weight = u32::try_from(rng.below(12)).expect("small value fits");
                     node.change(now, &elsewhere(instance, number, weight));
                 }
                 _ => {}
             }
             node.check();
-            let well = dice.below(4);
+            let well = rng.below(4);
             let due = node.balance.deadline();
             assert!(
                 due.is_none() || settings.threshold_permille.is_some(),
@@ -167,25 +168,25 @@ fn rebalancing_respects_its_threshold_rate_and_interval() {
 #[test]
 fn rebalancing_converges_with_no_node_far_above_its_share() {
     for seed in 0..60 {
-        let mut dice = Seed::from_u64(seed).fork("cluster").roll();
-        let count = usize::try_from(2 + dice.below(4)).expect("small count fits");
-        let make = |at| Node::new(SETTINGS, 2, Seed::from_u64(seed).fork_at("node", at).roll());
+        let mut rng = Seed::from_u64(seed).fork("cluster").into_rng();
+        let count = usize::try_from(2 + rng.below(4)).expect("small count fits");
+        let make = |at| Node::new(SETTINGS, 2, Seed::from_u64(seed).fork_at("node", at).into_rng());
         let mut nodes: Vec<Node> = (0..).map(make).take(count).collect();
         let mut now = Instant::from_nanos(1);
-        let agents = 20 + dice.below(80);
-        let first = dice.below(2);
+        let agents = 20 + rng.below(80);
+        let first = rng.below(2);
         for _ in 0..agents {
-            let at = if first == 0 { 0 } else { any(&mut dice, count) };
-            nodes[at].connect_random(now, &mut dice);
+            let at = if first == 0 { 0 } else { any(&mut rng, count) };
+            nodes[at].connect_random(now, &mut rng);
         }
         let mut leaving: VecDeque<(Instant, usize)> = VecDeque::new();
         let mut last = 0;
         for second in 0..300 {
             now = now + CHECK_INTERVAL;
             while let Some((_, from)) = leaving.pop_front_if(|(at, _)| *at <= now) {
-                if nodes[from].disconnect_random(now, &mut dice) {
-                    let to = any(&mut dice, count);
-                    nodes[to].connect_random(now, &mut dice);
+                if nodes[from].disconnect_random(now, &mut rng) {
+                    let to = any(&mut rng, count);
+                    nodes[to].connect_random(now, &mut rng);
                 }
             }
             gossip_counts(&mut nodes, now);
@@ -222,7 +223,7 @@ fn gossip_counts(nodes: &mut [Node], now: Instant) {
 
 /// Creates a node whose two workers have the given numbers of agents, each with its own endpoint.
 fn holding(agents: [u64; 2]) -> Node {
-    let mut node = Node::new(SETTINGS, 2, Seed::from_u64(1).roll());
+    let mut node = Node::new(SETTINGS, 2, Seed::from_u64(1).into_rng());
     for (worker, count) in agents.into_iter().enumerate() {
         for _ in 0..count {
             let own = endpoint(wide(node.held.len()));

@@ -6,7 +6,7 @@ use crate::access::auth::index::Index;
 use crate::access::login::Identity;
 use crate::access::quotas::Owner;
 use crate::basics::prelude::*;
-use crate::basics::seed::{Dice, Seed};
+use crate::basics::seed::{Rng, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::server::check::{Decision, LoginStep};
@@ -21,7 +21,7 @@ use crate::server::snapshot::Snapshot;
 /// The state that a worker keeps for logins. A restart loses only the codes being redeemed.
 #[derive(Debug)]
 pub(super) struct Logins {
-    rng: Dice,
+    rng: Rng,
     /// The callbacks that wait for the provider. IDs increase, so the first one times out first.
     pending: SortedMap<u64, Pending>,
     last_id: u64,
@@ -39,7 +39,7 @@ struct Pending {
 impl Logins {
     pub(super) fn new(seed: &Seed) -> Self {
         Self {
-            rng: seed.fork("login").roll(),
+            rng: seed.fork("login").into_rng(),
             pending: SortedMap::new(),
             last_id: 0,
             shares: Shares::default(),

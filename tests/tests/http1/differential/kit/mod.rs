@@ -78,8 +78,8 @@ fn heard(cut: Cut, played: &Played) -> String {
 }
 
 fn draw(number: u64) -> Exchange {
-    let mut dice = Seed::from_u64(number).fork("exchange").roll();
-    let bytes: Vec<u8> = (0..128).flat_map(|_| dice.long().to_le_bytes()).collect();
+    let mut rng = Seed::from_u64(number).fork("exchange").into_rng();
+    let bytes: Vec<u8> = (0..128).flat_map(|_| rng.next_u64().to_le_bytes()).collect();
     Exchange::draw(&mut Choices::new(&bytes))
 }
 
