@@ -18,6 +18,9 @@ pub use crate::protocols::tunnel::HandshakeEvent as Shaken;
 pub use crate::routing::FailedAttempt as Tried;
 pub use crate::routing::PeerHealth as Standing;
 pub use crate::routing::Target as Place;
+pub use crate::server::Counters as Tally;
+pub use crate::server::LinkCounters as LinkTally;
+pub use crate::server::PortCounters as PortTally;
 
 /// The former name of [`crate::host::Interest`].
 #[deprecated(note = "renamed to `Interest`")]

@@ -15,7 +15,7 @@ use crate::interface::host::Action;
 use crate::routing::Routes;
 use crate::server::config::NodeConfig;
 use crate::server::message::{Message, ToNode};
-use crate::server::{Counts, Membership, Settings, Tally, worker};
+use crate::server::{Counters, Counts, Membership, Settings, worker};
 
 /// A worker with the features of 0.1.1. Use [`node::Worker`](crate::node::Worker) in new code.
 ///
@@ -67,8 +67,8 @@ impl Worker {
 
     /// Returns a snapshot of the worker's metrics.
     #[doc(alias("counters", "metrics"))]
-    pub fn tally(&self) -> Tally {
-        self.0.tally()
+    pub fn tally(&self) -> Counters {
+        self.0.counters()
     }
 }
 

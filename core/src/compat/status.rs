@@ -19,21 +19,26 @@ use crate::server::admin::{Caller, Operation, Request, Response};
 use crate::server::cluster_query::Job;
 use crate::server::message::{Message, ToNode, ToWorker};
 use crate::server::node::Node;
-use crate::server::status::query::{StatusQuery, Tallies};
+use crate::server::status::query::{StatusQuery, WorkerCounters};
 use crate::server::worker::Worker;
 
 /// The queries for which a released worker is collecting parts.
 #[derive(Debug)]
 pub(super) struct Collector {
     open: BTreeMap<AskId, (StatusQuery, Instant)>,
-    tallies: Tallies,
+    worker_counters: WorkerCounters,
     replies: VecDeque<Action<Letter>>,
     settings: Arc<Settings>,
 }
 
 impl Collector {
     pub(super) fn new(settings: Arc<Settings>) -> Self {
-        Self { open: BTreeMap::new(), tallies: Tallies::new(), replies: VecDeque::new(), settings }
+        Self {
+            open: BTreeMap::new(),
+            worker_counters: WorkerCounters::new(),
+            replies: VecDeque::new(),
+            settings,
+        }
     }
 
     pub(super) fn handle(&mut self, worker: &mut Worker, now: Instant, input: Input<Letter>) {
@@ -55,7 +60,7 @@ impl Collector {
     /// Answers the queries that have timed out with the parts received so far.
     pub(super) fn tick(&mut self, worker: &mut Worker, now: Instant) {
         for (ask, (query, _)) in self.open.extract_if(.., |_, (_, due)| *due <= now) {
-            respond(worker, now, ask, query.finish(&mut self.tallies, self.settings.about));
+            respond(worker, now, ask, query.finish(&mut self.worker_counters, self.settings.about));
         }
         worker.tick(now);
     }
@@ -100,7 +105,7 @@ impl Collector {
             Part::Refused(reason) => return Some(Response::Error(reason)),
         }
         query.silent().filter(|silent| *silent == 0)?;
-        Some(self.open.remove(&ask)?.0.finish(&mut self.tallies, self.settings.about))
+        Some(self.open.remove(&ask)?.0.finish(&mut self.worker_counters, self.settings.about))
     }
 }
 

@@ -101,7 +101,7 @@ impl From<NodePart> for ControlPlaneData {
 impl From<WorkerPart> for WorkerData {
     fn from(part: WorkerPart) -> Self {
         match part {
-            WorkerPart::Tally(counters) => Self::Tally(counters),
+            WorkerPart::Tally(counters) => Self::Counters(counters),
             WorkerPart::Links(links) => Self::Links(links),
             WorkerPart::Tunnels(tunnels, total) => Self::Tunnels(convert_all(tunnels), total),
             WorkerPart::Nothing => Self::Nothing,
@@ -112,7 +112,7 @@ impl From<WorkerPart> for WorkerData {
 impl From<WorkerData> for WorkerPart {
     fn from(part: WorkerData) -> Self {
         match part {
-            WorkerData::Tally(counters) => Self::Tally(counters),
+            WorkerData::Counters(counters) => Self::Tally(counters),
             WorkerData::Links(links) => Self::Links(links),
             WorkerData::Tunnels(tunnels, total) => Self::Tunnels(convert_all(tunnels), total),
             WorkerData::Nothing => Self::Nothing,

@@ -8,7 +8,7 @@ use crate::cluster::gossip::State;
 use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, PeerHealth};
 use crate::server::status::{Format, Listing, Metrics, Numbers, Query, ShortcutKind, Written};
-use crate::server::{LinkState, Tally};
+use crate::server::{Counters, LinkState};
 
 /// A status query in progress, as a worker sends it to the control plane and the other workers.
 #[derive(Clone, Debug)]
@@ -42,7 +42,7 @@ pub enum Part {
 #[derive(Clone, Debug)]
 pub enum WorkerPart {
     /// The worker's metrics counters.
-    Tally(Box<Tally>),
+    Tally(Box<Counters>),
     /// The state of the worker's links to other nodes.
     Links(Vec<(InstanceId, LinkState)>),
     /// The worker's candidates for the requested page of the tunnel list, and its total number of

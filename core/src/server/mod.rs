@@ -16,6 +16,7 @@ mod client;
 pub(crate) mod cluster_query;
 pub(crate) mod config;
 mod connection;
+mod counters;
 mod counts;
 pub(crate) mod directory_entry;
 pub(crate) mod domains;
@@ -30,7 +31,6 @@ pub(crate) mod snapshot;
 #[doc(hidden)]
 pub mod status;
 pub(crate) mod stored_state;
-mod tally;
 mod traffic;
 mod tunnel;
 pub(crate) mod verifier;
@@ -39,14 +39,15 @@ pub(crate) mod worker;
 #[doc(hidden)]
 pub use crate::basics::counters::{ByReason, Statuses};
 pub use config::Rebalance;
+#[doc(hidden)]
+pub use counters::{
+    Calls, Counters, Histogram, LinkCounters, LinkState, PortCounters, Ports, Relayed, Requests,
+    Tunnels,
+};
 pub use counts::Counts;
 #[doc(hidden)]
 pub use message::CallId;
 pub use node::Membership;
-#[doc(hidden)]
-pub use tally::{
-    Calls, Histogram, LinkState, LinkTally, PortTally, Ports, Relayed, Requests, Tally, Tunnels,
-};
 
 pub use crate::compat::letter::Letter;
 #[doc(hidden)]
@@ -57,3 +58,6 @@ pub use crate::compat::settings::Settings;
 #[doc(hidden)]
 #[expect(deprecated, reason = "a released path")]
 pub use crate::compat::aliases::Sought;
+
+#[doc(hidden)]
+pub use crate::compat::aliases::{LinkTally, PortTally, Tally};

@@ -27,7 +27,7 @@ impl InvariantChecker for Checker {
                     return Err(self.violation(run, format!("{counts:?}")).by(*machine));
                 }
             }
-            let (counts, reported) = (worker.counts(), worker.tally().requests);
+            let (counts, reported) = (worker.counts(), worker.counters().requests);
             let over = reported.answered + reported.failed.total();
             if reported.accepted != over + reported.in_flight || reported.accepted != counts.begun {
                 let said =

@@ -52,10 +52,10 @@ impl InvariantChecker for Checker {
                 // A call may cross at most one link between nodes. If a node forwarded a call a
                 // second time, it could send more calls over links than it had client requests and
                 // retries.
-                let tally = run.world.host::<Worker>(*machine).tally();
-                let (asked, sent) = (tally.requests.accepted, tally.calls.by_link);
-                if sent > asked + tally.calls.retried {
-                    let detail = format!("{sent} calls for {asked} requests: {:?}", tally.calls);
+                let counters = run.world.host::<Worker>(*machine).counters();
+                let (asked, sent) = (counters.requests.accepted, counters.calls.by_link);
+                if sent > asked + counters.calls.retried {
+                    let detail = format!("{sent} calls for {asked} requests: {:?}", counters.calls);
                     return Err(self.violation(run, detail).by(*machine));
                 }
             }

@@ -12,13 +12,13 @@ use std::time::Duration;
 /// A running load: client threads that send requests at a steady rate over keep-alive connections.
 #[derive(Debug)]
 pub struct Load {
-    clients: Vec<(Sender<()>, JoinHandle<Tally>)>,
+    clients: Vec<(Sender<()>, JoinHandle<Counters>)>,
     progress: Arc<(Mutex<usize>, Condvar)>,
 }
 
 /// The outcomes of a load's requests.
 #[derive(Debug, Default)]
-pub struct Tally {
+pub struct Counters {
     /// The number of requests that got status 200 from one of the expected services.
     pub answered: usize,
     /// A description of each failed request.
@@ -65,23 +65,23 @@ impl Load {
             let progress = Arc::clone(&progress);
             let (sender, stop) = channel();
             let thread = thread::spawn(move || {
-                let mut tally = Tally::default();
+                let mut counters = Counters::default();
                 let mut conn = None;
                 while stop.recv_timeout(gap) == Err(RecvTimeoutError::Timeout) {
                     match send_request(&mut conn, to, &request) {
                         Ok((200, text)) if names.contains(&text) => {
-                            tally.answered += 1;
+                            counters.answered += 1;
                             *progress.0.lock().unwrap_or_else(PoisonError::into_inner) += 1;
                             progress.1.notify_all();
                         }
-                        Ok((status, text)) => tally.failed.push(format!("{status} {text}")),
+                        Ok((status, text)) => counters.failed.push(format!("{status} {text}")),
                         Err(error) => {
                             conn = None;
-                            tally.failed.push(error.to_string());
+                            counters.failed.push(error.to_string());
                         }
                     }
                 }
-                tally
+                counters
             });
             (sender, thread)
         });
@@ -100,12 +100,12 @@ impl Load {
     }
 
     /// Stops the load, waits for the requests in flight, and returns the outcomes.
-    pub fn stop(self) -> Tally {
+    pub fn stop(self) -> Counters {
         let (senders, threads): (Vec<_>, Vec<_>) = self.clients.into_iter().unzip();
         drop(senders);
-        let tallies =
+        let all_counters =
             threads.into_iter().map(|thread| thread.join().expect("a load client panicked"));
-        tallies.fold(Tally::default(), |mut all, one| {
+        all_counters.fold(Counters::default(), |mut all, one| {
             all.answered += one.answered;
             all.failed.extend(one.failed);
             all

@@ -20,7 +20,7 @@ mod wire;
 
 pub use browser::Browser;
 pub use isolation::{configure_network, hide_profiles, isolated};
-pub use load::{Load, Pace, Tally};
+pub use load::{Counters, Load, Pace};
 pub use local::{Local, Row};
 pub use pattern::{Check, Pattern};
 pub use pebble::{Fetched, Https, Network, Pebble};

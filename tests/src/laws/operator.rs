@@ -40,7 +40,7 @@ pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
     let response = match said {
         Said::Gather => return ToWorker::Gather(1, Arc::clone(request)),
         Said::Metrics(silent) => {
-            let (about, tally) = Default::default();
+            let (about, counters) = Default::default();
             let numbers = Numbers {
                 ready: true,
                 draining: false,
@@ -48,7 +48,7 @@ pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
                 endpoints_here: 1,
                 gossip: None,
             };
-            let metrics = Metrics { about, tally, workers: 4, silent, numbers };
+            let metrics = Metrics { about, tally: counters, workers: 4, silent, numbers };
             report(StatusReport::Metrics(
                 Box::new(metrics),
                 Some(Box::default()),
@@ -83,8 +83,8 @@ pub(super) fn inquiry(which: usize, serial: u64) -> ToWorker {
 
 /// Checks that the worker's metrics match its actual request, call and connection counts.
 pub(super) fn check_metrics(machine: &Machine) -> Result<(), String> {
-    let tally = machine.tally();
-    let requests = &tally.requests;
+    let counters = machine.counters();
+    let requests = &counters.requests;
     let counts = machine.counts();
     let reported =
         (requests.accepted, requests.answered, requests.failed.total(), requests.in_flight);
@@ -95,19 +95,19 @@ pub(super) fn check_metrics(machine: &Machine) -> Result<(), String> {
     if requests.statuses.total() != over || requests.first.count() > over {
         return Err(format!("{} statuses counted for {over} requests", requests.statuses.total()));
     }
-    let (relayed, counts) = (tally.relayed, machine.relayed());
+    let (relayed, counts) = (counters.relayed, machine.relayed());
     let reported = (relayed.accepted, relayed.answered, relayed.failed, relayed.in_flight);
     if reported != (counts.begun, counts.answered, counts.failed, counts.under_way) {
         return Err(format!("forwarded request metrics are {reported:?}, expected {counts:?}"));
     }
-    let open: u64 = tally.ports.each().iter().map(|(_, port)| port.open).sum();
+    let open: u64 = counters.ports.each().iter().map(|(_, port)| port.open).sum();
     if open != machine.connections() as u64 {
         return Err(format!(
             "metrics count {open} connections, expected {}",
             machine.connections()
         ));
     }
-    let calls = tally.calls;
+    let calls = counters.calls;
     if calls.on_tunnels + calls.on_links != machine.calls() {
         return Err(format!("call metrics are {calls:?}, expected {} in total", machine.calls()));
     }

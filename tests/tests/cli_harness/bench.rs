@@ -12,7 +12,7 @@ use core::time::Duration;
 use pico_core::host::{Action, Fault, Host as _, Input};
 use pico_core::id::ConnId;
 use pico_core::{Instant, Outbox};
-use pico_shell::bench::{Control, Load as Machine, Plan, Report, Share, Tally};
+use pico_shell::bench::{Control, Counters, Load as Machine, Plan, Report, Share};
 use pico_sim::choices::Choices;
 use pico_sim::fuzz::http1_text;
 use pico_sim::laws::{Event, Seen, Subject};
@@ -28,7 +28,7 @@ pub struct Load {
     dials: VecDeque<ConnId>,
     conns: Vec<Conn>,
     reports: Receiver<Report>,
-    total: Tally,
+    total: Counters,
     /// The number of requests whose headers have been written.
     requests_sent: u64,
     done: bool,
@@ -95,7 +95,7 @@ impl Subject for Load {
             dials: VecDeque::new(),
             conns: Vec::new(),
             reports,
-            total: Tally::default(),
+            total: Counters::default(),
             requests_sent: 0,
             done: false,
         };
@@ -154,7 +154,8 @@ impl Subject for Load {
             Action::Done => {
                 self.done = true;
                 self.drained_reports();
-                let Tally { statuses, errors, bytes_in, bytes_out, unsent, span, .. } = &self.total;
+                let Counters { statuses, errors, bytes_in, bytes_out, unsent, span, .. } =
+                    &self.total;
                 seen.exact(&(statuses, errors, bytes_in, bytes_out, unsent, span));
             }
             Action::Letter { .. }

@@ -2,7 +2,7 @@
 #![cfg(unix)]
 
 use pico_sim::e2e::{
-    Agent, Client, Load, Local, PATIENCE, Pace, Pair, Runtime, Service, Tally, until,
+    Agent, Client, Counters, Load, Local, PATIENCE, Pace, Pair, Runtime, Service, until,
 };
 use socket2::{Domain, Socket, Type};
 use std::fs;
@@ -29,7 +29,7 @@ fn steady(to: SocketAddr, names: &[&str]) -> [Load; 2] {
         .map(|method| Load::start(to, "web", names, Pace { per_second: 250, clients: 10, method }))
 }
 
-fn stop(loads: [Load; 2]) -> Tally {
+fn stop(loads: [Load; 2]) -> Counters {
     let [mut all, more] = loads.map(Load::stop);
     all.answered += more.answered;
     all.failed.extend(more.failed);
@@ -61,8 +61,8 @@ fn a_rolling_restart_under_load_loses_no_request(on: Pair) {
         local.wait_for(node, "exited with 0");
         local.wait_for(node, "ready");
     }
-    let tally = stop(load);
-    assert!(tally.failed.is_empty(), "{tally:?}");
+    let counters = stop(load);
+    assert!(counters.failed.is_empty(), "{counters:?}");
 }
 
 fn agent_leaves_a_draining_node_without_losing_requests(on: Pair) {
@@ -86,8 +86,8 @@ fn agent_leaves_a_draining_node_without_losing_requests(on: Pair) {
     local.wait_for(node, "exited with 0");
     for load in loads {
         load.wait_for_more(20);
-        let tally = load.stop();
-        assert!(tally.failed.is_empty(), "{tally:?}");
+        let counters = load.stop();
+        assert!(counters.failed.is_empty(), "{counters:?}");
     }
     agent.wait_until_online();
     assert_ne!(agent.node(), node);
@@ -123,8 +123,8 @@ fn killing_a_node_fails_no_get_on_other_nodes_and_its_agents_reconnect(on: Pair)
     wait_until_served(proxies[killed - 1]);
     for load in loads {
         load.wait_for_more(20);
-        let tally = load.stop();
-        assert!(tally.failed.is_empty(), "{tally:?}");
+        let counters = load.stop();
+        assert!(counters.failed.is_empty(), "{counters:?}");
     }
 }
 
@@ -151,10 +151,10 @@ fn an_endpoint_with_one_agent_stays_online_when_a_node_that_holds_it_is_killed(o
         (line.contains("Tunnel ") && line.contains(" up ")).then_some(())
     });
     load.wait_for_more(20);
-    let tally = load.stop();
+    let counters = load.stop();
     // Only the requests that were in flight on the killed node may fail.
     let lost = |failed: &String| failed.contains("\"upstream_lost\"");
-    assert!(tally.failed.len() <= 4 && tally.failed.iter().all(lost), "{tally:?}");
+    assert!(counters.failed.len() <= 4 && counters.failed.iter().all(lost), "{counters:?}");
 }
 
 fn paused_node_rejoins_and_no_request_fails(on: Pair) {
@@ -176,8 +176,8 @@ fn paused_node_rejoins_and_no_request_fails(on: Pair) {
     local.wait_for(other, &format!("found  node-{paused}"));
     wait_until_served(proxies[paused - 1]);
     load.wait_for_more(20);
-    let tally = load.stop();
-    assert!(tally.failed.is_empty(), "{tally:?}");
+    let counters = load.stop();
+    assert!(counters.failed.is_empty(), "{counters:?}");
 }
 
 fn a_node_that_is_down_keeps_its_ports(on: &'static Runtime) {
@@ -221,8 +221,8 @@ fn cluster_keeps_serving_after_three_of_ten_nodes_are_killed(on: &'static Runtim
     }
     let rest = (1..=10).filter(|node| !killed.contains(node));
     rest.for_each(|node| wait_until_served(proxies[node - 1]));
-    let tally = load.stop();
-    assert!(tally.failed.is_empty(), "{tally:?}");
+    let counters = load.stop();
+    assert!(counters.failed.is_empty(), "{counters:?}");
 }
 
 fn invalid_console_command_prints_an_error_and_changes_nothing(on: &'static Runtime) {

@@ -153,17 +153,17 @@ fn killing_an_agent_under_load_fails_only_posts_in_flight(on: Pair) {
         load.wait_for_more(50);
         agent.process.kill();
         load.wait_for_more(50);
-        let tally = load.stop();
+        let counters = load.stop();
         let told = |failed: &String| failed.starts_with("502 ") && failed.contains("upstream_lost");
-        assert!(tally.failed.iter().all(told), "{:?}", tally.failed);
+        assert!(counters.failed.iter().all(told), "{:?}", counters.failed);
         let ran = dies.requests() + stays.requests() - before;
         if method == "GET" {
-            assert!(tally.failed.is_empty(), "{:?}", tally.failed);
+            assert!(counters.failed.is_empty(), "{:?}", counters.failed);
         } else {
             // Each client had at most one request in flight, and no request ran twice.
-            assert!(tally.failed.len() <= 8, "{:?}", tally.failed);
-            let most = tally.answered + tally.failed.len();
-            assert!((tally.answered..=most).contains(&ran), "{ran} {tally:?}");
+            assert!(counters.failed.len() <= 8, "{:?}", counters.failed);
+            let most = counters.answered + counters.failed.len();
+            assert!((counters.answered..=most).contains(&ran), "{ran} {counters:?}");
         }
     }
 }
@@ -179,14 +179,14 @@ fn agent_shutdown_under_load_loses_and_duplicates_no_request(on: Pair) {
     agent.process.terminate();
     let ended = agent.process.wait();
     load.wait_for_more(50);
-    let tally = load.stop();
-    assert!(tally.failed.is_empty(), "{:?}", tally.failed);
+    let counters = load.stop();
+    assert!(counters.failed.is_empty(), "{:?}", counters.failed);
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
     let mut said = ended.stdout.iter().filter_map(|line| behind_time(line));
     let mut told = |what: &str| said.any(|said| said.starts_with(what));
     assert!(told("Stopping ") && told("Stopped    0 requests"), "{ended:?}");
     // Each response corresponds to exactly one request at one service.
-    assert_eq!(ends.requests() + stays.requests(), tally.answered);
+    assert_eq!(ends.requests() + stays.requests(), counters.answered);
 }
 
 fn node_shutdown_under_load_loses_and_duplicates_no_request(on: Pair) {
@@ -206,12 +206,12 @@ fn node_shutdown_under_load_loses_and_duplicates_no_request(on: Pair) {
     ends.process.terminate();
     let ended = ends.process.wait();
     load.wait_for_more(50);
-    let tally = load.stop();
-    assert!(tally.failed.is_empty(), "{:?}", tally.failed);
+    let counters = load.stop();
+    assert!(counters.failed.is_empty(), "{:?}", counters.failed);
     assert_eq!(ended.status.code(), Some(0), "{ended:?}");
     let told = |what: &str| ended.stderr.iter().any(|line| line.contains(what));
     assert!(told("\"draining\"") && told("\"drained\"") && told("\"cut\":0"), "{ended:?}");
-    assert_eq!(gone.requests() + there.requests() - before, tally.answered);
+    assert_eq!(gone.requests() + there.requests() - before, counters.answered);
 }
 
 fn agent_out_of_file_descriptors_returns_502_and_recovers(on: Pair) {

@@ -47,8 +47,8 @@ fn reconnect_storm_of_a_thousand_tunnels_fails_no_request(on: Pair) {
     all_online(&mut crowd, "node-2");
     load.wait_for_more(10);
     for (load, name) in [(load, "here"), (elsewhere, "there")] {
-        let tally = load.stop();
-        assert!(tally.failed.is_empty(), "{name}: {:?}", tally.failed);
+        let counters = load.stop();
+        assert!(counters.failed.is_empty(), "{name}: {:?}", counters.failed);
     }
     let last = format!("many-{}", MANY - 1);
     assert_eq!(Client::connect(proxy).call("GET", "/", &last, "").text(), "many");

@@ -57,8 +57,8 @@ fn rolling_switch_to_tls_loses_no_request(on: Pair) {
     let secured = Secured::start(local.proxy, &ca);
     wait();
     for load in loads {
-        let tally = load.stop();
-        assert!(tally.failed.is_empty(), "{tally:?}");
+        let counters = load.stop();
+        assert!(counters.failed.is_empty(), "{counters:?}");
     }
 
     // Finally, disable plain HTTP, which is no longer in use.

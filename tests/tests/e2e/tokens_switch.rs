@@ -28,8 +28,8 @@ fn rolling_switch_to_token_authentication_loses_no_request(on: Pair) {
     restart_all(&mut local);
     wait();
     for load in loads {
-        let tally = load.stop();
-        assert!(tally.failed.is_empty(), "{tally:?}");
+        let counters = load.stop();
+        assert!(counters.failed.is_empty(), "{counters:?}");
     }
     let mut stranger = on.agent.run(&plain);
     stranger.wait_for("the agent to be rejected", |line| {

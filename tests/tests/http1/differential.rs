@@ -36,7 +36,7 @@
 
 mod kit;
 
-use kit::{Peer, Tally, run};
+use kit::{Counters, Peer, run};
 use pico_sim::effort;
 use std::ops::Range;
 use std::thread;
@@ -49,7 +49,7 @@ fn independent_parser_agrees_on_accepted_and_forwarded_messages() {
     let numbers = numbers();
     let count = numbers.end - numbers.start;
     let jobs = thread::available_parallelism().map_or(1, usize::from).min(4) as u64;
-    let tallies: Vec<Tally> = thread::scope(|scope| {
+    let all_counters: Vec<Counters> = thread::scope(|scope| {
         let share =
             |job| numbers.start + count * job / jobs..numbers.start + count * (job + 1) / jobs;
         let spawn = |job| {
@@ -59,10 +59,10 @@ fn independent_parser_agrees_on_accepted_and_forwarded_messages() {
         let threads: Vec<_> = (0..jobs).map(spawn).collect();
         threads.into_iter().map(|one| one.join().expect("the worker thread succeeds")).collect()
     });
-    let mut all = Tally::default();
-    for tally in tallies {
-        all.failures.extend(tally.failures);
-        for (outcome, times) in tally.outcomes {
+    let mut all = Counters::default();
+    for counters in all_counters {
+        all.failures.extend(counters.failures);
+        for (outcome, times) in counters.outcomes {
             *all.outcomes.entry(outcome).or_default() += times;
         }
     }

@@ -37,7 +37,7 @@ fn assert_served(c: &mut Cluster, agent: usize, endpoint: &str) {
 }
 
 fn links_up(c: &Cluster) -> u64 {
-    c.nodes[0].workers[0].tally().links.up
+    c.nodes[0].workers[0].counters().links.up
 }
 
 #[test]

@@ -489,7 +489,7 @@ fn node_that_announced_its_drain_on_a_link_is_avoided_without_retries() {
     c.know(0, |peers| peers.get_mut(&instance_id(2)).unwrap().standing = PeerHealth::Alive);
     c.asks(20, POST);
     assert!(c.idle(leaving) && !c.idle(staying));
-    let calls = c.nodes[0].workers[0].tally().calls;
+    let calls = c.nodes[0].workers[0].counters().calls;
     assert_eq!(calls.retried, 0, "{calls:?}");
 }
 

@@ -82,7 +82,7 @@ fn session_delays_neither_errors_nor_status_nor_the_release_of_quota() {
     pass(&mut rig, 20);
     assert!(rig.text(waiting).contains("upstream_lost"));
     assert_eq!(unregistered(&rig), [Reason::HeartbeatTimeout]);
-    assert_eq!(rig.workers[0].tally().tunnels.serving, 0);
+    assert_eq!(rig.workers[0].counters().tunnels.serving, 0);
     let late = rig.ask(0, POST);
     pass(&mut rig, 1);
     assert!(rig.text(late).contains("no_upstream"));

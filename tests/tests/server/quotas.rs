@@ -113,7 +113,7 @@ fn connections_far_beyond_the_quota_are_closed_without_a_response() {
     let all: Vec<At> = (0..100).map(|at| rig.accept(at % 2, Port::Proxy)).collect();
     let open = all.iter().filter(|at| !rig.closed.contains(at)).count();
     assert_eq!(open, 3 + 64);
-    let dropped: u64 = rig.workers.iter().map(|worker| worker.tally().ports.proxy.dropped).sum();
+    let dropped: u64 = rig.workers.iter().map(|worker| worker.counters().ports.proxy.dropped).sum();
     assert_eq!((dropped, told(&rig).len()), (33, 2), "each worker logs the quota once");
 }
 
@@ -145,7 +145,7 @@ fn rate_limited_requests_get_429_and_are_not_forwarded() {
         assert_eq!([(); 5].map(|()| ask(&mut rig)), [200, 200, 200, 429, 429], "{quota:?}");
         rig.pass(Duration::from_millis(340));
         assert_eq!([(); 2].map(|()| ask(&mut rig)), [200, 429], "{quota:?}");
-        let requests = rig.workers[1].tally().requests;
+        let requests = rig.workers[1].counters().requests;
         assert_eq!((requests.answered, requests.failed.get(Reason::QuotaExceeded)), (4, 3));
         assert_eq!((refused_by(&rig), told(&rig)), (vec![quota.key(); 3], vec![quota.key()]));
         for _ in 0..30 {
@@ -322,7 +322,7 @@ fn tunnel_quota_refuses_extra_tunnels_until_one_closes() {
     let _other = Agent::online(&mut rig, 0, "b");
     rig.lose(first.at);
     let _third = Agent::online(&mut rig, 1, "a");
-    assert_eq!(rig.workers[0].tally().refused.get(Reason::QuotaExceeded), 2);
+    assert_eq!(rig.workers[0].counters().refused.get(Reason::QuotaExceeded), 2);
     assert_eq!(told(&rig), [Quota::EndpointTunnels.key()]);
 }
 

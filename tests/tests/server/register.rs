@@ -6,7 +6,7 @@ use crate::server::kit::{Agent, Rig};
 use bytes::BytesMut;
 use pico_core::Machine as _;
 use pico_core::host::{Input, Port};
-use pico_core::server::{Settings, Tally};
+use pico_core::server::{Counters, Settings};
 
 const GET: &str = "GET /p HTTP/1.1\r\nHost: x\r\nX-Pico-Endpoint: a\r\n\r\n";
 
@@ -29,14 +29,14 @@ fn agent_can_register_and_serve_on_the_proxy_port() {
         let text = rig.text(client);
         assert!(text.starts_with("HTTP/1.1 200 "), "{text}");
     }
-    let Tally { ports, tunnels, requests, .. } = rig.workers[0].tally();
+    let Counters { ports, tunnels, requests, .. } = rig.workers[0].counters();
     assert_eq!((ports.proxy.open, ports.upstream.open, tunnels.serving), (1, 1, 1));
     assert_eq!(requests.accepted, 1, "the registration is not counted as a client request");
     rig.drain();
     agent.pump(&mut rig);
     assert!(agent.peer_drains, "the agent is notified of the drain");
     rig.lose(agent.at);
-    assert_eq!(rig.workers[0].tally().ports.upstream.open, 0);
+    assert_eq!(rig.workers[0].counters().ports.upstream.open, 0);
 }
 
 /// The headers of a tunnel's WebSocket handshake.

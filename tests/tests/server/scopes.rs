@@ -381,7 +381,7 @@ fn http2_streams_are_authorized_separately_and_their_buffers_are_bounded() {
         rig.receive(at, &http2_request(9 + 2 * number, "GET", "/openapi.json", "t"));
     }
     rig.lose(at);
-    assert_eq!(rig.workers[0].tally().requests.failed.get(pico_core::Reason::Overloaded), 2);
+    assert_eq!(rig.workers[0].counters().requests.failed.get(pico_core::Reason::Overloaded), 2);
 }
 
 #[test]

@@ -92,7 +92,7 @@ fn end_waits(c: &mut Cluster) -> Vec<Failure> {
 }
 
 fn splices(c: &Cluster) -> u64 {
-    c.nodes[1].workers.iter().map(|worker| worker.tally().tunnels.splices).sum()
+    c.nodes[1].workers.iter().map(|worker| worker.counters().tunnels.splices).sum()
 }
 
 #[test]

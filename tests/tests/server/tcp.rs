@@ -269,7 +269,7 @@ fn health_check_of_a_fixed_port_is_not_forwarded_logged_or_counted() {
                 (rig.finished.contains(&check), rig.workers[0].connections()),
                 (gets_fin, 1)
             );
-            assert_eq!(rig.workers[0].tally().requests.failed.get(Reason::Canceled), 0);
+            assert_eq!(rig.workers[0].counters().requests.failed.get(Reason::Canceled), 0);
         }
     }
 }
@@ -540,7 +540,7 @@ fn reset_after_data_from_the_service_is_not_counted_as_a_failure() {
             c.nodes[0].lose(client);
         }
         c.settle();
-        assert_eq!(c.nodes[0].workers[0].tally().requests.failed.get(reason), 0);
+        assert_eq!(c.nodes[0].workers[0].counters().requests.failed.get(reason), 0);
     }
 }
 

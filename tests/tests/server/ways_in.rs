@@ -130,7 +130,7 @@ impl Guarded {
         self.attempts += 1;
         let endpoint = "b".repeat(if self.varies_endpoint { self.attempts } else { 1 });
         let (rig, bytes) = (&mut self.rig, opening(way, &endpoint));
-        let routed = |rig: &Rig| rig.workers[0].tally().requests.failed.get(Reason::NoUpstream);
+        let routed = |rig: &Rig| rig.workers[0].counters().requests.failed.get(Reason::NoUpstream);
         let (before, mut info) = (routed(rig), ConnectionInfo::default());
         info.endpoint = "a".parse().ok().filter(|_| bytes.is_empty());
         info.is_udp = way == "udp";

@@ -115,8 +115,8 @@ impl Scrape {
     }
 
     fn connections(&self, page: &mut MetricWriter<'_>) -> Result {
-        let tally = &self.0.tally;
-        let ports = tally.ports.each();
+        let counters = &self.0.tally;
+        let ports = counters.ports.each();
         let help = "Open connections, by port; `link` counts outbound links to other nodes.";
         page.gauges("pico_connections", help, "port", ports.map(|(of, port)| (of, port.open)))?;
         let help = "Connections accepted, by port; `link` counts outbound links dialed.";
@@ -147,25 +147,25 @@ impl Scrape {
             overdue.encode_family(&[("port", *port)])?.encode_gauge(at)?;
         }
         let help = "Files that failed to reload. The log says what remains in effect.";
-        page.gauge("pico_files_unusable", help, tally.unusable_files)?;
+        page.gauge("pico_files_unusable", help, counters.unusable_files)?;
         let help = "Connections and handshakes refused, by error code.";
-        page.by_code("pico_refused", help, &tally.refused)?;
+        page.by_code("pico_refused", help, &counters.refused)?;
         page.gauge(
             "pico_tunnels",
             "Agent tunnels currently serving an endpoint.",
-            tally.tunnels.serving,
+            counters.tunnels.serving,
         )?;
         let help = "Tunnels whose token expires soon and has not been renewed by the agent.";
-        page.gauge("pico_tunnels_ending", help, tally.tunnels.ending)?;
+        page.gauge("pico_tunnels_ending", help, counters.tunnels.ending)?;
         let help = "Tunnels that are shortcuts to agents registered on other nodes.";
-        page.gauge("pico_shortcuts", help, tally.tunnels.shortcuts)?;
+        page.gauge("pico_shortcuts", help, counters.tunnels.shortcuts)?;
         let help = "Shortcuts to other nodes that are spliced through this node.";
-        page.gauge("pico_splices", help, tally.tunnels.splices)?;
+        page.gauge("pico_splices", help, counters.tunnels.splices)?;
         let help = "Agent tunnels opened.";
-        page.counter("pico_tunnels_opened", help, tally.tunnels.opened)?;
+        page.counter("pico_tunnels_opened", help, counters.tunnels.opened)?;
         let help = "Agent tunnels closed, by error code.";
-        page.by_code("pico_tunnels_closed", help, &tally.tunnels.closed)?;
-        let links = tally.links;
+        page.by_code("pico_tunnels_closed", help, &counters.tunnels.closed)?;
+        let links = counters.links;
         let states = [("up", links.up), ("dialing", links.dialing), ("avoided", links.avoided)];
         let help = "Links to other nodes, by state; `avoided` means the link failed recently.";
         page.gauges("pico_links", help, "state", states)?;

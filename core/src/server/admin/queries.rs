@@ -13,7 +13,7 @@ use crate::server::cluster_query::response::Missing;
 use crate::server::cluster_query::{ClusterJob, Job, Refusal};
 use crate::server::config::NodeConfig;
 use crate::server::node::revocations::Edit;
-use crate::server::status::query::Tallies;
+use crate::server::status::query::WorkerCounters;
 
 /// The queries in progress on a node.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(in crate::server) struct Queries {
     started: u64,
     /// The number of requests to other nodes that are in flight.
     requests: usize,
-    tallies: Tallies,
+    worker_counters: WorkerCounters,
     workers: u16,
     config: Arc<NodeConfig>,
     actions: VecDeque<Action>,
@@ -93,8 +93,8 @@ enum Local {
 
 impl Queries {
     pub(in crate::server) fn new(workers: u16, config: Arc<NodeConfig>) -> Self {
-        let (open, tallies, actions) = Default::default();
-        Self { open, started: 0, requests: 0, tallies, workers, config, actions }
+        let (open, worker_counters, actions) = Default::default();
+        Self { open, started: 0, requests: 0, worker_counters, workers, config, actions }
     }
 
     fn start(&mut self, now: Instant, request: Arc<Request>, mut members: Vec<Member>) {
@@ -184,7 +184,7 @@ impl Queries {
             Job::Status(status) if let Some(edit) = status.edit() => Action::Revoke(request, edit),
             Job::Status(status) => Action::Respond(
                 request.id,
-                status.finish(&mut self.tallies, self.config.build_info),
+                status.finish(&mut self.worker_counters, self.config.build_info),
             ),
         });
     }

@@ -74,19 +74,19 @@ impl ClusterQuery for Overview {
     }
 
     fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Self::Part {
-        let tally = worker.tally();
-        let ports = tally.ports.each().into_iter().filter(|(_, port)| port.certificate_ends > 0);
+        let counters = worker.counters();
+        let ports = counters.ports.each().into_iter().filter(|(_, port)| port.certificate_ends > 0);
         let certificates = ports.map(|(name, port)| Certificate {
             port: name.into(),
             expires: port.certificate_ends,
             renew_by: None,
         });
         let health = Health {
-            tunnels: tally.tunnels.serving,
-            requests: tally.requests.accepted,
-            requests_failed: tally.requests.failed.total(),
-            requests_in_flight: tally.requests.in_flight,
-            unusable_files: tally.unusable_files,
+            tunnels: counters.tunnels.serving,
+            requests: counters.requests.accepted,
+            requests_failed: counters.requests.failed.total(),
+            requests_in_flight: counters.requests.in_flight,
+            unusable_files: counters.unusable_files,
             certificates: certificates.collect(),
             ..Health::default()
         };

@@ -19,7 +19,7 @@ pub(super) use paging::listing;
 pub use paging::{Listing, Paging};
 pub(super) use route::{PREFIX, target, tunnel_key};
 
-use super::tally::Tally;
+use super::counters::Counters;
 use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::{self, State};
@@ -86,7 +86,7 @@ pub struct Metrics {
     /// The version, runtime and start time of the program.
     pub about: About,
     /// The sum of all workers' counters.
-    pub tally: Tally,
+    pub tally: Counters,
     /// The number of workers.
     pub workers: u16,
     /// The number of workers that did not reply in time. Their last reported counters are used

@@ -10,9 +10,9 @@ use crate::basics::reason::Reason;
 use crate::cluster::management::Registry;
 use crate::routing::{EndpointId, RouteKey, TenantFilter};
 use crate::server::admin::Response;
+use crate::server::counters::{Counters, LinkState};
 use crate::server::node::Node;
 use crate::server::node::revocations::Edit;
-use crate::server::tally::{LinkState, Tally};
 use crate::server::worker::Worker;
 
 /// A query to one node, and the parts received so far.
@@ -34,7 +34,7 @@ pub struct StatusQuery {
 
 /// The counters that each worker last reported. They stand in for a worker that does not reply, so
 /// that no counter ever decreases.
-pub(crate) type Tallies = BTreeMap<WorkerId, Tally>;
+pub(crate) type WorkerCounters = BTreeMap<WorkerId, Counters>;
 
 impl StatusQuery {
     /// Creates a query without parts.
@@ -88,7 +88,7 @@ impl StatusQuery {
     }
 
     /// Merges the parts into the response.
-    pub(crate) fn finish(self, tallies: &mut Tallies, about: About) -> Response {
+    pub(crate) fn finish(self, worker_counters: &mut WorkerCounters, about: About) -> Response {
         if self.is_foreign {
             return Response::Error(Reason::Forbidden);
         }
@@ -96,8 +96,9 @@ impl StatusQuery {
         let Some((node, workers)) = self.node else { return Response::Error(Reason::NodeTimeout) };
         let report = match (node, self.query) {
             (ControlPlaneData::Metrics(numbers, control_plane), _) => {
-                let tally = sum(self.workers, tallies);
-                let metrics = Metrics { about, tally, workers, silent, numbers: *numbers };
+                let counters = sum(self.workers, worker_counters);
+                let metrics =
+                    Metrics { about, tally: counters, workers, silent, numbers: *numbers };
                 StatusReport::Metrics(Box::new(metrics), control_plane, self.format)
             }
             (ControlPlaneData::Nodes(mut nodes), _) => {
@@ -131,15 +132,15 @@ impl StatusQuery {
     }
 }
 
-/// Updates `tallies` with the workers' counters, and returns their sum.
-fn sum(parts: BTreeMap<WorkerId, WorkerData>, tallies: &mut Tallies) -> Tally {
+/// Updates `worker_counters` with the workers' counters, and returns their sum.
+fn sum(parts: BTreeMap<WorkerId, WorkerData>, worker_counters: &mut WorkerCounters) -> Counters {
     for (worker, part) in parts {
-        if let WorkerData::Tally(tally) = part {
-            tallies.insert(worker, *tally);
+        if let WorkerData::Counters(counters) = part {
+            worker_counters.insert(worker, *counters);
         }
     }
-    let mut sum = Tally::default();
-    for part in tallies.values() {
+    let mut sum = Counters::default();
+    for part in worker_counters.values() {
         sum.add(part);
     }
     sum

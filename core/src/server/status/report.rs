@@ -10,13 +10,13 @@ use crate::interface::host::Port;
 use crate::proxy::traffic::Counts;
 use crate::routing::{EndpointId, RouteKey};
 use crate::server::certificates::AcmeReport;
-use crate::server::tally::{LinkState, Tally};
+use crate::server::counters::{Counters, LinkState};
 
 /// A worker's contribution to the result of a status query.
 #[derive(Clone, Debug)]
 pub(crate) enum WorkerData {
     /// The worker's metrics counters.
-    Tally(Box<Tally>),
+    Counters(Box<Counters>),
     /// The state of the worker's links to other nodes.
     Links(Vec<(InstanceId, LinkState)>),
     /// The worker's candidates for the requested page of the tunnel list, and its total number of

@@ -93,7 +93,7 @@ impl Worker {
         tenant: TenantFilter<'_>,
     ) -> (WorkerId, WorkerData) {
         let part = match query {
-            Query::Metrics => WorkerData::Tally(Box::new(self.tally())),
+            Query::Metrics => WorkerData::Counters(Box::new(self.counters())),
             Query::Nodes(_) => WorkerData::Links(self.link_states()),
             Query::Tunnels(paging) => self.tunnels(paging, tenant),
             Query::Revoke(revocation) => {

@@ -46,7 +46,7 @@ impl Worker {
     /// all workers.
     pub(super) fn serves(&mut self, conn: ConnId, key: RouteKey, holder: Option<InstanceId>) {
         self.serving.insert((key.clone(), conn.number()), conn);
-        self.tally.tunnels.opened += 1;
+        self.counters.tunnels.opened += 1;
         self.authorize(|it, cx| it.track_tunnel(cx, conn, &key.id));
         let target = Target::Tunnel { worker: self.id, conn };
         if let Some(declaration) = self.conns.agent(conn).and_then(AgentConnection::declaration) {

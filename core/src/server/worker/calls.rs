@@ -55,7 +55,7 @@ impl Worker {
             self.extend_drain_delay();
         }
         if !node_asked && pending.tried.is_some() {
-            self.tally.calls.retried += 1;
+            self.counters.calls.retried += 1;
         }
         let now = self.clock.now();
         self.loads.expire(now);
@@ -124,7 +124,7 @@ impl Worker {
             if let Some(watched) = watched {
                 self.health.watch_attempt(now, watched, chosen, (target, holder), sticky);
             }
-            self.tally.sent_to(target);
+            self.counters.sent_to(target);
             self.send_to_callee(target, call, StreamEvent::Request { head, end });
         }
     }
@@ -145,7 +145,7 @@ impl Worker {
             target.map(|target| Placement { target, holder: None, endpoint, head: head.clone() });
         if let (true, Some(target)) = (self.placed(call, found), target) {
             self.loads.begin(target);
-            self.tally.sent_to(target);
+            self.counters.sent_to(target);
             self.send_to_callee(target, call, StreamEvent::Request { head, end });
         }
     }

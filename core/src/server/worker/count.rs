@@ -11,10 +11,10 @@ use crate::interface::host::{Action, Event, Port};
 use crate::interface::log_event::LogEvent;
 use crate::routing::Target;
 use crate::server::connection::{self, Role};
+use crate::server::counters::{Counters, LinkState, PortCounters, Relayed, Requests};
 use crate::server::counts::Counts;
-use crate::server::tally::{LinkState, PortTally, Relayed, Requests, Tally};
 
-impl Tally {
+impl Counters {
     /// Counts the bytes of a socket event.
     pub(super) fn count_io(&mut self, role: Role, event: &Event) {
         let port = self.port(role);
@@ -46,7 +46,7 @@ impl Tally {
         self.calls.stalls += stalls;
     }
 
-    pub(super) fn port(&mut self, role: Role) -> &mut PortTally {
+    pub(super) fn port(&mut self, role: Role) -> &mut PortCounters {
         match role {
             Role::Client => &mut self.ports.proxy,
             Role::Agent => &mut self.ports.upstream,
@@ -99,7 +99,7 @@ impl Worker {
 
     /// Returns the counts of all client requests so far, by outcome.
     pub fn counts(&self) -> Counts {
-        let Requests { accepted, answered, failed, .. } = &self.tally.requests;
+        let Requests { accepted, answered, failed, .. } = &self.counters.requests;
         let under_way = self.calls_in_flight(|role| role == Role::Client);
         Counts { begun: *accepted, answered: *answered, failed: failed.total(), under_way }
     }
@@ -107,7 +107,7 @@ impl Worker {
     /// Returns the counts of all calls forwarded by other nodes so far, by outcome. Each such call
     /// is a client request on the forwarding node.
     pub fn relayed(&self) -> Counts {
-        let Relayed { accepted, answered, failed, .. } = self.tally.relayed;
+        let Relayed { accepted, answered, failed, .. } = self.counters.relayed;
         let under_way = self.calls_in_flight(|role| role != Role::Client);
         Counts { begun: accepted, answered, failed, under_way }
     }
@@ -120,27 +120,26 @@ impl Worker {
     }
 
     /// Returns a snapshot of the worker's metrics.
-    #[doc(alias("counters", "metrics"))]
     #[doc(hidden)]
-    pub fn tally(&self) -> Tally {
-        let mut tally = self.tally.clone();
-        (tally.calls.on_tunnels, tally.calls.on_links) = self.loads.totals();
-        tally.tunnels.serving = wide(self.serving.len());
-        tally.tunnels.shortcuts = wide(self.shortcuts.open.len());
-        tally.tunnels.splices = wide(self.shortcuts.splices.len());
+    pub fn counters(&self) -> Counters {
+        let mut counters = self.counters.clone();
+        (counters.calls.on_tunnels, counters.calls.on_links) = self.loads.totals();
+        counters.tunnels.serving = wide(self.serving.len());
+        counters.tunnels.shortcuts = wide(self.shortcuts.open.len());
+        counters.tunnels.splices = wide(self.shortcuts.splices.len());
         for (_, state) in self.link_states() {
             match state {
-                LinkState::Up => tally.links.up += 1,
-                LinkState::Dialing => tally.links.dialing += 1,
-                LinkState::Avoided => tally.links.avoided += 1,
+                LinkState::Up => counters.links.up += 1,
+                LinkState::Dialing => counters.links.dialing += 1,
+                LinkState::Avoided => counters.links.avoided += 1,
             }
         }
         if self.config.token_ports.contains(&Port::Upstream) {
             let agents = self.serving.values().filter_map(|conn| self.conns.agent(*conn));
             let ending = agents.filter(|agent| agent.expires_soon(self.clock.now()));
-            tally.tunnels.ending = wide(ending.count());
+            counters.tunnels.ending = wide(ending.count());
         }
-        tally
+        counters
     }
 
     /// Updates the metrics for an event and logs it, unless log throttling suppresses it.
@@ -157,9 +156,9 @@ impl Worker {
         } else if let LogEvent::Refused { reason, .. } | LogEvent::AgentRefused { reason, .. } =
             &event
         {
-            self.tally.refused.add(*reason, 1);
+            self.counters.refused.add(*reason, 1);
         } else if let LogEvent::Unregistered { reason, .. } = &event {
-            self.tally.tunnels.closed.add(*reason, 1);
+            self.counters.tunnels.closed.add(*reason, 1);
         }
         // The message for `Forbidden` would blame the token, which may be valid.
         if let LogEvent::AgentRefused { endpoint, subject, peer, reason: Reason::Forbidden, .. } =
@@ -192,11 +191,11 @@ impl Worker {
     /// Counts the start of a client request or of a call forwarded by another node.
     pub(super) fn count_request(&mut self, role: Option<Role>) {
         if role == Some(Role::Client) {
-            self.tally.begin();
+            self.counters.begin();
             self.meter.schedule(self.clock.now());
         } else {
-            self.tally.relayed.accepted += 1;
-            self.tally.relayed.in_flight += 1;
+            self.counters.relayed.accepted += 1;
+            self.counters.relayed.in_flight += 1;
         }
     }
 
@@ -205,23 +204,23 @@ impl Worker {
     /// `was`.
     pub(super) fn count_as_agent(&mut self, conn: ConnId, was: Role) {
         self.count(conn);
-        let port = self.tally.port(was);
+        let port = self.counters.port(was);
         port.open = port.open.saturating_sub(1);
-        self.tally.ports.upstream.open += 1;
+        self.counters.ports.upstream.open += 1;
     }
 
     /// Accounts for a removed connection. Its aborted calls are counted and logged like any others.
     pub(super) fn count_removed(&mut self, mut entry: Entry) {
         let connection = entry.connection_mut();
         let role = connection.role();
-        let port = self.tally.port(role);
+        let port = self.counters.port(role);
         port.open = port.open.saturating_sub(1);
         for action in connection.abandon(self.clock.now()) {
             match action {
                 connection::Action::Begun => self.count_request(Some(role)),
                 connection::Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
                 connection::Action::Relayed { answered, stalls } => {
-                    self.tally.end_relayed(answered, stalls);
+                    self.counters.end_relayed(answered, stalls);
                 }
                 connection::Action::Malformed(event) => self.log_malformed(*event),
                 connection::Action::Log(log_event) => self.log(*log_event),

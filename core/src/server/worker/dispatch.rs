@@ -34,7 +34,7 @@ impl Worker {
             Action::Begun => self.count_request(self.role(conn)),
             Action::Ended(outcome, sample) => self.count_end(&outcome, sample),
             Action::Relayed { answered, stalls } => {
-                self.tally.end_relayed(answered, stalls);
+                self.counters.end_relayed(answered, stalls);
             }
             Action::Admin(request) => self.start_admin_request((conn, None), *request),
             Action::Consult(bytes) => {
@@ -148,9 +148,9 @@ impl Worker {
             ToWorker::RetryRouting(sought) => self.begin(sought, true),
             ToWorker::LinkLost(instance) => self.avoid_node(instance),
             ToWorker::CertificateExpiry(port, at) => {
-                self.tally.ports.of(port).certificate_ends = at;
+                self.counters.ports.of(port).certificate_ends = at;
             }
-            ToWorker::UnusableFiles(count) => self.tally.unusable_files = count,
+            ToWorker::UnusableFiles(count) => self.counters.unusable_files = count,
             ToWorker::Verified { port, token, found } => {
                 if port == Port::Upstream {
                     self.history.verified(&token);

@@ -15,8 +15,8 @@ use crate::interface::host::{Action, Transport};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::routing::{Loads, Peer, PeerHealth, Peers, Target};
+use crate::server::counters::LinkState;
 use crate::server::message::{CallId, ToNode};
-use crate::server::tally::LinkState;
 use crate::server::tunnel::outbound::OutboundLink;
 
 /// A worker's view of the other nodes, and its links to them.
@@ -231,15 +231,15 @@ impl Worker {
     pub(super) fn dial_peer(&mut self, instance: InstanceId) -> Option<(ConnId, SocketAddr, Seed)> {
         let to = self.links.peers.get(&instance)?.addr;
         let conn = self.dialed.issue();
-        self.tally.ports.link.accepted += 1;
-        self.tally.ports.link.open += 1;
+        self.counters.ports.link.accepted += 1;
+        self.counters.ports.link.open += 1;
         self.actions.push_back(Action::Dial { conn, to, wire: Transport::Cluster });
         Some((conn, to, self.seed.fork_at("link", conn.number())))
     }
 
     pub(super) fn link_up(&mut self, instance: InstanceId) {
         self.links.up(instance, self.clock.now());
-        self.tally.links.opened += 1;
+        self.counters.links.opened += 1;
         let again = self.links.outages.remove(&instance);
         if let Some(node) = self.links.node_name(instance) {
             self.actions.push_back(Action::Note(LogEvent::LinkUp { node, again }));
@@ -254,7 +254,7 @@ impl Worker {
     ) {
         self.links.down(instance, conn);
         let broken = why.is_some();
-        self.tally.links.lost += u64::from(broken);
+        self.counters.links.lost += u64::from(broken);
         let now = self.clock.now();
         let is_new = broken && self.links.avoid(instance, now, &self.config.limits);
         if is_new {

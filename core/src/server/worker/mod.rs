@@ -31,10 +31,10 @@ use super::check::Decision;
 use super::client::{Client, http1::Http1Connection, tcp::TcpConnection};
 use super::config::NodeConfig;
 use super::connection::{Connection, Role};
+use super::counters::Counters;
 use super::message::{CallId, Message, ToNode, ToWorker};
 use super::shortcuts::Shortcuts;
 use super::snapshot::Snapshot;
-use super::tally::Tally;
 use super::tunnel::agent::AgentConnection;
 use super::tunnel::inbound::InboundLink;
 use crate::access::quotas::Rates;
@@ -116,7 +116,7 @@ pub struct Worker {
     /// The facts about the connection that the driver reports next.
     accepting: Option<(ConnId, Box<ConnectionInfo>)>,
     evictable: EvictionCandidates,
-    tally: Tally,
+    counters: Counters,
     meter: Meter,
     refusals: Refusals,
     authorizer: Authorizer,
@@ -181,7 +181,7 @@ impl Worker {
             accepted: 0,
             accepting: None,
             evictable: EvictionCandidates::default(),
-            tally: Tally::default(),
+            counters: Counters::default(),
             meter: Meter::default(),
             refusals: Refusals::default(),
             snapshot: Snapshot::initial(config),
@@ -217,13 +217,13 @@ impl Worker {
         let full = match admit::connection(self.conns.len(), self.callers, port, limits) {
             Ok(full) => full,
             Err(reason) => {
-                self.tally.ports.of(port).dropped += 1;
+                self.counters.ports.of(port).dropped += 1;
                 self.log(LogEvent::Refused { port, peer, reason, suppressed: 0 });
                 return self.actions.push_back(Action::Close(conn));
             }
         };
         self.accepted += 1;
-        let counted = self.tally.ports.of(port);
+        let counted = self.counters.ports.of(port);
         counted.accepted += 1;
         counted.open += 1;
         let admission = Admission::new(full, &self.config, &self.snapshot);
@@ -293,7 +293,7 @@ impl Worker {
         }
         let limit_reached = self.consultations >= self.config.limits.consults;
         if let Some(entry) = self.conns.get_mut(conn) {
-            self.tally.count_io(entry.connection().role(), &event);
+            self.counters.count_io(entry.connection().role(), &event);
             if let Kind::Inbound(link) = &mut entry.kind {
                 link.set_query_limit_reached(limit_reached);
             }

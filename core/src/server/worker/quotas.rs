@@ -86,8 +86,8 @@ impl Worker {
     /// quota that answering every connection would cost too much.
     fn drop_excess(&mut self, conn: ConnId) {
         let Some(role) = self.role(conn) else { return };
-        self.tally.port(role).dropped += 1;
-        self.tally.refused.add(Reason::QuotaExceeded, 1);
+        self.counters.port(role).dropped += 1;
+        self.counters.refused.add(Reason::QuotaExceeded, 1);
         self.remove(conn);
     }
 

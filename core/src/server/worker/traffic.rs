@@ -12,7 +12,7 @@ use crate::server::message::ToNode;
 impl Worker {
     /// Counts the end of a client request.
     pub(super) fn count_end(&mut self, outcome: &Outcome, mut sample: Sample) {
-        self.tally.end(outcome);
+        self.counters.end(outcome);
         if let Some(trace) = &mut sample.trace {
             for (attempt, node) in &mut trace.attempts {
                 let holder = match attempt.target {
@@ -63,7 +63,7 @@ impl Worker {
     /// Sends all traffic so far to the control plane, including the progress of open calls.
     pub(super) fn report_traffic(&mut self) {
         let (now, slow) = (self.clock.now(), self.config.slow_request);
-        let has_calls = self.tally.requests.in_flight > 0;
+        let has_calls = self.counters.requests.in_flight > 0;
         let mut send = |batch: Option<_>| {
             self.actions.extend(batch.map(|batch| ToNode::Traffic(batch).send()));
         };

@@ -62,7 +62,7 @@ fn traffic_in_either_direction_keeps_a_flow_open_and_its_end_is_no_failure() {
         c.pass(Duration::from_secs(1));
     }
     assert!(c.nodes[0].closed.contains(&client));
-    assert!(c.nodes.iter().all(|it| it.workers[0].tally().relayed.failed == 0));
+    assert!(c.nodes.iter().all(|it| it.workers[0].counters().relayed.failed == 0));
     assert_eq!(c.nodes[0].workers[0].counts().answered, 1);
 }
 

@@ -3,8 +3,8 @@
 #[cfg(test)]
 mod tests;
 
+use super::counters::Counters;
 use super::plan::Plan;
-use super::tally::Tally;
 use super::tls_errors;
 use bytes::BytesMut;
 use pico_core::head::ResponseHead;
@@ -49,7 +49,7 @@ pub struct Report {
     /// The index of the worker that sent the report.
     pub worker: u64,
     /// The counters since the worker's previous report.
-    pub tally: Tally,
+    pub tally: Counters,
     /// The outstanding responses, or `None` while the worker is still sending.
     pub late: Option<Late>,
 }
@@ -87,7 +87,7 @@ pub struct Load {
     from: Instant,
     /// The sequence number of this worker's next request.
     next: u64,
-    tally: Tally,
+    counters: Counters,
     report: Instant,
     reports: Sender<Report>,
     /// Total number of failed connection attempts.
@@ -142,7 +142,7 @@ impl Load {
             stage: Stage::New,
             from: Instant::ZERO,
             next: 0,
-            tally: Tally::default(),
+            counters: Counters::default(),
             report: Instant::ZERO,
             reports,
             failures: 0,
@@ -171,16 +171,16 @@ impl Load {
     /// Stops sending, counts the unsent requests, and starts waiting for outstanding responses.
     fn end(&mut self, to: Instant) {
         while self.due().is_some_and(|due| due < to) {
-            self.tally.unsent += 1;
+            self.counters.unsent += 1;
             self.next += 1;
         }
-        self.tally.span = self.tally.span.max(to.since(self.from));
+        self.counters.span = self.counters.span.max(to.since(self.from));
         self.stage = Stage::Ending(self.io.clock.now() + self.share.plan.timeout);
     }
 
     fn finish(&mut self) {
         for _ in 0..self.waiting() {
-            self.tally.error(UNANSWERED);
+            self.counters.error(UNANSWERED);
         }
         self.stage = Stage::Done;
         self.count();
@@ -201,14 +201,14 @@ impl Load {
     }
 
     fn count(&mut self) {
-        let tally = std::mem::take(&mut self.tally);
+        let counters = std::mem::take(&mut self.counters);
         let late = if let Stage::Ending(until) = self.stage {
             Some(Late { answers: self.waiting(), patience: until.since(self.io.clock.now()) })
         } else {
             None
         };
         // The receiver is dropped only when the process exits, so ignore send errors.
-        let _ = self.reports.send(Report { worker: self.share.me.0, tally, late });
+        let _ = self.reports.send(Report { worker: self.share.me.0, tally: counters, late });
     }
 
     /// Returns when the next request is scheduled, or `None` if there is no fixed rate.
@@ -280,9 +280,9 @@ impl Load {
         self.tried += 1;
         if let Fault::Tls(why) = fault {
             // The server is reachable, so report the specific TLS error, which the user can fix.
-            self.tally.error(tls_errors::key(why));
+            self.counters.error(tls_errors::key(why));
         } else {
-            self.tally.error(UNREACHABLE);
+            self.counters.error(UNREACHABLE);
         }
         // Exponential backoff: the delay doubles after each round of consecutive failures. A round
         // is as many attempts as this worker has connections.
@@ -317,7 +317,7 @@ impl Load {
             let head = plan.head(endpoint.map(String::as_str));
             self.next += 1;
             let end = plan.body == 0;
-            self.tally.bytes_out += u64::try_from(plan.body).unwrap_or(u64::MAX);
+            self.counters.bytes_out += u64::try_from(plan.body).unwrap_or(u64::MAX);
             let mut say = |input| self.io.say(id, machine::Input(stream, input));
             say(http1::Input::Request { head, end, upgrade: false });
             say(http1::Input::Credit(CREDIT));
@@ -348,11 +348,11 @@ impl Load {
         let now = self.io.clock.now();
         let asked = self.io.conns.get_mut(id).and_then(|conn| conn.remove(&stream));
         let Some(asked) = asked else { return };
-        self.tally.answer(asked.status, now.since(asked.due), now.since(asked.sent));
+        self.counters.answer(asked.status, now.since(asked.due), now.since(asked.sent));
         if self.is_late() {
-            self.tally.late += 1;
+            self.counters.late += 1;
         } else {
-            self.tally.span = self.tally.span.max(now.since(self.from));
+            self.counters.span = self.counters.span.max(now.since(self.from));
         }
         if asked.status >= 400 {
             let text = String::from_utf8_lossy(&asked.body);
@@ -361,8 +361,8 @@ impl Load {
                 code.len() <= 40 && code.chars().all(|c| c.is_ascii_lowercase() || c == '_')
             };
             match named.filter(plain) {
-                Some(code) => self.tally.error(code),
-                None => self.tally.error(&asked.status.to_string()),
+                Some(code) => self.counters.error(code),
+                None => self.counters.error(&asked.status.to_string()),
             }
         }
     }
@@ -382,7 +382,7 @@ impl Load {
         // instead.
         let late = reason == Reason::UpstreamTimeout;
         let other = if late { UNANSWERED } else { reason.told().code };
-        self.tally.error(if cut { CUT } else { other });
+        self.counters.error(if cut { CUT } else { other });
     }
 
     /// Schedules a new connection to replace a closed or failed one.
@@ -449,8 +449,8 @@ impl App for Load {
             http1::Action::Response { head, end } => self.response(id, stream, &head, end),
             http1::Action::Data { bytes, end } => {
                 let count = u64::try_from(bytes.len()).unwrap_or(u64::MAX);
-                self.tally.bytes_in += count;
-                self.tally.late_bytes_in += if self.is_late() { count } else { 0 };
+                self.counters.bytes_in += count;
+                self.counters.late_bytes_in += if self.is_late() { count } else { 0 };
                 self.io.say(id, machine::Input(stream, http1::Input::Credit(bytes.len())));
                 if let Some(asked) = self.asked(id, stream).filter(|asked| asked.status >= 400) {
                     let capacity = BODY_KEPT.saturating_sub(asked.body.len());

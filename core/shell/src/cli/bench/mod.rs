@@ -1,13 +1,14 @@
 //! `pico bench`: an HTTP load generator that sends requests at a fixed rate or concurrency and
 //! measures latency and throughput.
 
+mod counters;
 mod load;
 mod plan;
 mod report;
-mod tally;
 mod tls_errors;
 
 use clap::{ArgMatches, Command};
+pub use counters::Counters;
 pub use load::{Control, Late, Load, Report, Share};
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
@@ -25,10 +26,9 @@ pub use plan::Plan;
 use std::io;
 use std::sync::Arc;
 use std::sync::mpsc::channel;
-pub use tally::Tally;
 
 #[doc(hidden)]
-pub use crate::compat::aliases::Word;
+pub use crate::compat::aliases::{Tally, Word};
 
 /// Defines `pico bench` and its subcommands.
 pub(crate) fn command() -> Command {
@@ -80,11 +80,11 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
     })
     .flatten()?;
     threads.join()?;
-    let tally = gathering
+    let counters = gathering
         .join()
         .map_err(|_| io::Error::other("cannot report results: the reporting thread panicked"))?;
-    log::write_stdout(&report::text(&tally, &plan))?;
-    match (tally.answers(), tally.successes()) {
+    log::write_stdout(&report::text(&counters, &plan))?;
+    match (counters.answers(), counters.successes()) {
         (0, _) => {
             let hint = log::tls::last_outbound_rejection();
             let hint = hint.as_deref().unwrap_or("check the URL and the failures in the report");

@@ -1,7 +1,7 @@
 //! Formats benchmark results as text or JSON.
 
 use super::tls_errors::label;
-use super::{Late, Plan, Report, Tally};
+use super::{Counters, Late, Plan, Report};
 use hdrhistogram::Histogram;
 use pico_io::sys::clock::Clock;
 use serde_json::{Value, json};
@@ -14,15 +14,15 @@ use std::time::Duration;
 /// Merges the workers' reports until all workers finish. On a terminal, shows live progress.
 /// Without a terminal, prints a single line if responses are still outstanding after sending has
 /// stopped.
-pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Tally {
-    let (mut tally, mut recent) = (Tally::default(), Tally::default());
+pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> Counters {
+    let (mut counters, mut recent) = (Counters::default(), Counters::default());
     let mut late = BTreeMap::new();
     let began = clock.now();
     let mut shown = began;
     let terminal = io::stderr().is_terminal() && pico_io::sys::console::enable_escapes();
     let mut announced = false;
     while let Ok(report) = reports.recv() {
-        tally.add(&report.tally);
+        counters.add(&report.tally);
         recent.add(&report.tally);
         late.insert(report.worker, report.late);
         let now = clock.now();
@@ -32,7 +32,7 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> T
             let line = waiting
                 .unwrap_or_else(|| progress(&recent, now.since(shown), now.since(began), plan));
             let _ = write!(io::stderr(), "\r\u{1b}[K{line}");
-            (shown, recent) = (now, Tally::default());
+            (shown, recent) = (now, Counters::default());
         } else if let Some(line) = waiting.filter(|_| !terminal && !announced) {
             let _ = writeln!(io::stderr(), "pico: {line}");
             announced = true;
@@ -41,7 +41,7 @@ pub(super) fn gather(reports: &Receiver<Report>, clock: Clock, plan: &Plan) -> T
     if terminal {
         let _ = write!(io::stderr(), "\r\u{1b}[K");
     }
-    tally
+    counters
 }
 
 /// Returns a progress line if all workers have stopped sending and responses are outstanding.
@@ -53,7 +53,7 @@ fn waiting(late: &BTreeMap<u64, Option<Late>>) -> Option<String> {
     (answers > 0).then(|| format!("waiting for {answers} late {word}, {patience} s at most"))
 }
 
-fn progress(recent: &Tally, span: Duration, since: Duration, plan: &Plan) -> String {
+fn progress(recent: &Counters, span: Duration, since: Duration, plan: &Plan) -> String {
     let rate = per_second(recent.answers(), span);
     let quantile = |q| millis(&recent.latency, recent.latency.value_at_quantile(q));
     let (p50, p99) = (quantile(0.5), quantile(0.99));
@@ -63,52 +63,53 @@ fn progress(recent: &Tally, span: Duration, since: Duration, plan: &Plan) -> Str
 }
 
 /// Formats the result as text or, with `--json`, as JSON.
-pub(super) fn text(tally: &Tally, plan: &Plan) -> String {
-    if plan.json { json(tally, plan).to_string() } else { plain(tally, plan) }
+pub(super) fn text(counters: &Counters, plan: &Plan) -> String {
+    if plan.json { json(counters, plan).to_string() } else { plain(counters, plan) }
 }
 
-fn plain(tally: &Tally, plan: &Plan) -> String {
-    let (answers, span) = (tally.in_time(), tally.span);
+fn plain(counters: &Counters, plan: &Plan) -> String {
+    let (answers, span) = (counters.in_time(), counters.span);
     let (seconds, rate) = (span.as_secs_f64(), per_second(answers, span));
     let mut text = format!("Responses  {answers} in {seconds:.1} s, {rate:.0} per second\n");
-    if tally.late > 0 {
-        let _ = writeln!(text, "Late       {} more arrived after sending stopped", tally.late);
+    if counters.late > 0 {
+        let _ = writeln!(text, "Late       {} more arrived after sending stopped", counters.late);
     }
-    let statuses = tally.statuses.iter().map(|(status, count)| format!("{status}: {count}"));
+    let statuses = counters.statuses.iter().map(|(status, count)| format!("{status}: {count}"));
     let _ = writeln!(text, "Statuses   {}", listed(statuses));
-    let errors = tally.errors.iter().map(|(key, count)| format!("{}: {count}", label(key)));
+    let errors = counters.errors.iter().map(|(key, count)| format!("{}: {count}", label(key)));
     let _ = writeln!(text, "Failures   {}", listed(errors));
-    if tally.unsent > 0 {
-        let unsent = tally.unsent;
+    if counters.unsent > 0 {
+        let unsent = counters.unsent;
         let _ = writeln!(text, "Unsent     {unsent} scheduled requests had no free connection");
     }
     let mib = |bytes| format!("{:.1}", per_second(bytes, span) / f64::from(1 << 20));
-    let (sent, received) = (mib(tally.bytes_out), mib(tally.bytes_in - tally.late_bytes_in));
+    let (sent, received) =
+        (mib(counters.bytes_out), mib(counters.bytes_in - counters.late_bytes_in));
     let _ = writeln!(text, "Bodies     {sent} MiB/s sent, {received} MiB/s received");
-    let _ = writeln!(text, "Latency    {}", quantiles(&tally.latency));
+    let _ = writeln!(text, "Latency    {}", quantiles(&counters.latency));
     if plan.rate.is_some() {
-        let _ = writeln!(text, "  as sent  {}", quantiles(&tally.service));
+        let _ = writeln!(text, "  as sent  {}", quantiles(&counters.service));
     }
     text
 }
 
-fn json(tally: &Tally, plan: &Plan) -> Value {
+fn json(counters: &Counters, plan: &Plan) -> Value {
     json!({
-        "seconds": tally.span.as_secs_f64().max(0.001),
+        "seconds": counters.span.as_secs_f64().max(0.001),
         "connections": plan.connections,
         "rate": plan.rate,
         "endpoints": plan.endpoints.len(),
-        "answers": tally.answers(),
-        "answers_per_second": per_second(tally.in_time(), tally.span),
-        "late": tally.late,
-        "failures": tally.failures(),
-        "unsent": tally.unsent,
-        "statuses": tally.statuses,
-        "errors": tally.errors,
-        "bytes_sent": tally.bytes_out,
-        "bytes_received": tally.bytes_in,
-        "latency_us": times(&tally.latency),
-        "latency_as_sent_us": times(&tally.service),
+        "answers": counters.answers(),
+        "answers_per_second": per_second(counters.in_time(), counters.span),
+        "late": counters.late,
+        "failures": counters.failures(),
+        "unsent": counters.unsent,
+        "statuses": counters.statuses,
+        "errors": counters.errors,
+        "bytes_sent": counters.bytes_out,
+        "bytes_received": counters.bytes_in,
+        "latency_us": times(&counters.latency),
+        "latency_as_sent_us": times(&counters.service),
     })
 }
 

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 /// The summary of a batch of exchanges.
 #[derive(Default)]
-pub(crate) struct Tally {
+pub(crate) struct Counters {
     /// The number of occurrences of each outcome.
     pub(crate) outcomes: BTreeMap<String, u64>,
     /// A description of each exchange that failed the comparison.
@@ -26,8 +26,8 @@ pub(crate) struct Tally {
 }
 
 /// Runs and checks the exchanges in `numbers`, each once unsplit and once split into pieces.
-pub(crate) fn run(numbers: Range<u64>, peer: &mut Peer) -> Tally {
-    let mut tally = Tally::default();
+pub(crate) fn run(numbers: Range<u64>, peer: &mut Peer) -> Counters {
+    let mut counters = Counters::default();
     let all: Vec<u64> = numbers.collect();
     for part in all.chunks(PART) {
         let mut chain = Chain::new(part[0], limits());
@@ -35,17 +35,17 @@ pub(crate) fn run(numbers: Range<u64>, peer: &mut Peer) -> Tally {
             match hold(&mut chain, *number, peer) {
                 Ok(outcomes) => {
                     for outcome in outcomes {
-                        *tally.outcomes.entry(outcome).or_default() += 1;
+                        *counters.outcomes.entry(outcome).or_default() += 1;
                     }
                 }
-                Err(why) => tally.failures.push(why),
+                Err(why) => counters.failures.push(why),
             }
         }
-        if tally.failures.len() >= FAILURES_MAX {
+        if counters.failures.len() >= FAILURES_MAX {
             break;
         }
     }
-    tally
+    counters
 }
 
 fn hold(chain: &mut Chain, number: u64, peer: &mut Peer) -> Result<Outcomes, String> {

@@ -39,9 +39,9 @@ fn answer(load: &mut Load, conn: ConnId, now: Instant) {
     load.handle(now, Input::Received { conn, bytes });
 }
 
-fn total(load: &mut Load, reports: &Receiver<Report>) -> Tally {
+fn total(load: &mut Load, reports: &Receiver<Report>) -> Counters {
     load.handle(at(1000), Input::Letter(Control::Stop));
-    let mut total = Tally::default();
+    let mut total = Counters::default();
     while let Ok(report) = reports.try_recv() {
         total.add(&report.tally);
     }

@@ -10,8 +10,7 @@ use core::time::Duration;
 
 /// The metrics counters of one worker since it started, or the sum for several workers.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-#[doc(alias("Counters", "Metrics"))]
-pub struct Tally {
+pub struct Counters {
     /// Client requests.
     pub requests: Requests,
     /// Calls forwarded to this node by other nodes.
@@ -23,7 +22,7 @@ pub struct Tally {
     /// Agent tunnels.
     pub tunnels: Tunnels,
     /// Links to other nodes.
-    pub links: LinkTally,
+    pub links: LinkCounters,
     /// Calls by kind of target.
     pub calls: Calls,
     /// The number of settings whose files failed to reload and that keep their previous values.
@@ -70,8 +69,7 @@ pub struct Relayed {
 
 /// Byte and connection counters of one port.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[doc(alias = "PortCounters")]
-pub struct PortTally {
+pub struct PortCounters {
     /// Connections accepted or, for outbound links, dialed.
     pub accepted: u64,
     /// Connections currently open.
@@ -91,15 +89,15 @@ pub struct PortTally {
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Ports {
     /// The proxy port, including the redirect port.
-    pub proxy: PortTally,
+    pub proxy: PortCounters,
     /// The upstream port.
-    pub upstream: PortTally,
+    pub upstream: PortCounters,
     /// The admin port.
-    pub admin: PortTally,
+    pub admin: PortCounters,
     /// The gossip port: connections from other nodes.
-    pub gossip: PortTally,
+    pub gossip: PortCounters,
     /// Outbound links to other nodes.
-    pub link: PortTally,
+    pub link: PortCounters,
 }
 
 /// Counters for agent tunnels.
@@ -121,8 +119,7 @@ pub struct Tunnels {
 
 /// Counters for links to other nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-#[doc(alias = "LinkCounters")]
-pub struct LinkTally {
+pub struct LinkCounters {
     /// The total number of links established.
     pub opened: u64,
     /// The total number of links that broke or failed to open.
@@ -163,7 +160,7 @@ pub struct Calls {
     pub stalls: u64,
 }
 
-impl Tally {
+impl Counters {
     /// Counts the start of a client request.
     pub(super) fn begin(&mut self) {
         self.requests.accepted += 1;
@@ -229,7 +226,7 @@ impl Relayed {
     }
 }
 
-impl PortTally {
+impl PortCounters {
     fn sum(&mut self, other: &Self) {
         self.accepted += other.accepted;
         self.open += other.open;
@@ -242,7 +239,7 @@ impl PortTally {
 
 impl Ports {
     /// Returns the counters of `port`.
-    pub(super) fn of(&mut self, port: Port) -> &mut PortTally {
+    pub(super) fn of(&mut self, port: Port) -> &mut PortCounters {
         match port {
             Port::Proxy | Port::Redirect => &mut self.proxy,
             Port::Upstream => &mut self.upstream,
@@ -252,7 +249,7 @@ impl Ports {
     }
 
     /// Returns the name and counters of each port.
-    pub fn each(&self) -> [(&'static str, PortTally); 5] {
+    pub fn each(&self) -> [(&'static str, PortCounters); 5] {
         let Self { proxy, upstream, admin, gossip, link } = *self;
         [
             ("proxy", proxy),
@@ -272,7 +269,7 @@ impl Ports {
     }
 }
 
-impl LinkTally {
+impl LinkCounters {
     fn sum(&mut self, other: &Self) {
         self.opened += other.opened;
         self.lost += other.lost;
@@ -381,8 +378,8 @@ mod tests {
 
     #[test]
     fn merging_worker_counters_adds_them() {
-        let mut one = Tally::default();
-        let mut two = Tally::default();
+        let mut one = Counters::default();
+        let mut two = Counters::default();
         let end = |reason, status| Outcome {
             status,
             reason,

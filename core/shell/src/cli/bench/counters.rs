@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The counters and latency histograms of a benchmark run.
-#[doc(alias("counters", "stats"))]
 #[derive(Clone, Debug)]
-pub struct Tally {
+pub struct Counters {
     /// Time from when a request was scheduled to the end of its response, in microseconds. Includes
     /// responses of any status.
     pub latency: Histogram<u64>,
@@ -34,7 +33,7 @@ pub struct Tally {
     pub span: Duration,
 }
 
-impl Default for Tally {
+impl Default for Counters {
     /// Returns empty counters.
     fn default() -> Self {
         let histogram =
@@ -54,7 +53,7 @@ impl Default for Tally {
     }
 }
 
-impl Tally {
+impl Counters {
     /// Records a response.
     pub fn answer(&mut self, status: u16, latency: Duration, service: Duration) {
         *self.statuses.entry(status).or_default() += 1;
@@ -122,7 +121,7 @@ mod tests {
 
     #[test]
     fn merging_tallies_adds_their_counts() {
-        let (mut one, mut two) = (Tally::default(), Tally::default());
+        let (mut one, mut two) = (Counters::default(), Counters::default());
         one.answer(200, Duration::from_micros(100), Duration::from_micros(90));
         two.answer(502, Duration::from_secs(9), Duration::from_secs(1));
         two.error("no_upstream");
@@ -134,11 +133,11 @@ mod tests {
 
     #[test]
     fn number_of_distinct_error_codes_is_bounded() {
-        let mut tally = Tally::default();
+        let mut counters = Counters::default();
         for number in 0..1000 {
-            tally.error(&number.to_string());
+            counters.error(&number.to_string());
         }
-        assert_eq!(tally.errors.len(), CODES_MAX + 1);
-        assert_eq!(tally.failures(), 1000);
+        assert_eq!(counters.errors.len(), CODES_MAX + 1);
+        assert_eq!(counters.failures(), 1000);
     }
 }
