@@ -355,8 +355,8 @@ pub use outbox::Outbox;
 pub use reason::Reason;
 pub use seed::{Rng, Seed};
 pub use time::{Instant, Monotonic};
-pub use timers::{Agenda, Timers};
+pub use timers::{TimerQueue, Timers};
 pub use unix_time::UnixTime;
 
 #[doc(hidden)]
-pub use compat::aliases::{Dice, Wall, note, wall};
+pub use compat::aliases::{Agenda, Dice, Wall, note, wall};

@@ -23,7 +23,7 @@ struct Handover {
 impl Handovers {
     pub(super) fn begin(&mut self, io: &mut Io, old: ListenerKey, successor: ListenerId) {
         self.0.entry(successor).or_default().push(Handover { old, until: io.now() + WAIT_MAX });
-        io.timers.want(Timer::Handovers, Some(io.now() + CHECK_INTERVAL));
+        io.timers.schedule(Timer::Handovers, Some(io.now() + CHECK_INTERVAL));
     }
 
     /// Iterates over the listeners that still serve in place of the listener `id`.
@@ -50,7 +50,7 @@ impl Handovers {
             due.extend(all.extract_if(.., |it| is_due(*id, it)).map(|it| it.old));
             !all.is_empty()
         });
-        io.timers.want(Timer::Handovers, (!self.0.is_empty()).then(|| now + CHECK_INTERVAL));
+        io.timers.schedule(Timer::Handovers, (!self.0.is_empty()).then(|| now + CHECK_INTERVAL));
         due
     }
 

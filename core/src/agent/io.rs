@@ -14,7 +14,7 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::timers::Agenda;
+use crate::basics::timers::TimerQueue;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::event::Events;
 use crate::interface::host::{self, Action, Event, Fault, Interest, Transport};
@@ -27,7 +27,7 @@ pub(super) struct Io {
     pub(super) limits: Arc<Limits>,
     pub(super) rng: Rng,
     pub(super) names: Names,
-    pub(super) timers: Agenda<Timer>,
+    pub(super) timers: TimerQueue<Timer>,
     pub(super) events: Events,
     /// The inspector's loopback port, if there is an inspector.
     pub(super) inspector: Option<u16>,
@@ -145,7 +145,7 @@ impl Io {
             names: Names::new(rng.next_u64(), limits.dial_timeout),
             limits,
             rng,
-            timers: Agenda::new(),
+            timers: TimerQueue::new(),
             events: Events::default(),
             inspector: None,
             unix_time: None,
@@ -224,7 +224,7 @@ impl Io {
     /// Sets the timer of `name`.
     pub(super) fn schedule(&mut self, name: NameId) {
         self.timers.forget(Timer::Name(name));
-        self.timers.want(Timer::Name(name), self.names.deadline(name));
+        self.timers.schedule(Timer::Name(name), self.names.deadline(name));
     }
 
     /// Marks the connections to any of `addresses` as outdated, and returns them.
@@ -395,7 +395,7 @@ impl Io {
         let deadline = state.deadline();
         if deadline.is_some_and(|at| socket.wanted.is_none_or(|wanted| at < wanted)) {
             socket.wanted = deadline;
-            self.timers.want(Timer::Conn(conn), deadline);
+            self.timers.schedule(Timer::Conn(conn), deadline);
         }
     }
 }

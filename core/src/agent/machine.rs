@@ -179,7 +179,7 @@ impl Agent {
     /// Continues the calls that waited for a password check.
     fn resume_calls(&mut self, calls: Vec<CallId>, decision: Result<(), Reason>) {
         self.io.timers.forget(Timer::Passwords);
-        self.io.timers.want(Timer::Passwords, self.calls.passwords.deadline());
+        self.io.timers.schedule(Timer::Passwords, self.calls.passwords.deadline());
         self.serve(|services, cx| {
             for call in calls {
                 if let Some(call) = cx.password_decided(call, decision) {
@@ -193,7 +193,7 @@ impl Agent {
     fn drain(&mut self) {
         if matches!(self.phase, Phase::Fresh | Phase::Running) {
             self.phase = Phase::Draining(0);
-            self.io.timers.want(Timer::Grace(None), Some(self.io.now() + self.grace));
+            self.io.timers.schedule(Timer::Grace(None), Some(self.io.now() + self.grace));
             self.io.log(LogEvent::Draining { calls: self.calls.len() });
             self.serve(|services, cx| services.drain(cx, None));
             self.tunnels.stop(&mut self.io, &self.tunnels.listeners());

@@ -224,7 +224,7 @@ impl Shortcuts {
                 | Stage::Failed(_) => {}
             }
             if let Stage::Open { until, .. } | Stage::Failed(until) = one.stage {
-                io.timers.want(Timer::Shortcuts, Some(until));
+                io.timers.schedule(Timer::Shortcuts, Some(until));
             }
             true
         });

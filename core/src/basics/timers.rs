@@ -6,10 +6,13 @@ use crate::basics::time::Instant;
 use alloc::collections::BinaryHeap;
 use core::cmp::Reverse;
 
+#[doc(hidden)]
+pub use crate::compat::aliases::Agenda;
+
 /// A small set of timers with at most one timer per key, which rules out stale timers.
 ///
 /// Setting and clearing are linear in the number of timers, which suits the few timers of one
-/// connection. For many keys, use [`Agenda`].
+/// connection. For many keys, use [`TimerQueue`].
 #[derive(Clone, Debug)]
 pub struct Timers<K> {
     /// The first timer, stored inline because there is usually only one.
@@ -86,14 +89,13 @@ impl<K: Copy + Ord> Default for Timers<K> {
 /// When a child's deadline moves later, its entry is left in place and rescheduled once the old
 /// deadline expires. That costs one early tick, which has no effect on a state machine, and avoids
 /// a heap operation on every request.
-#[doc(alias = "TimerQueue")]
 #[derive(Clone, Debug)]
-pub struct Agenda<K> {
+pub struct TimerQueue<K> {
     heap: BinaryHeap<Reverse<(Instant, K)>>,
     earliest: SortedMap<K, Instant>,
 }
 
-impl<K: Copy + Ord> Agenda<K> {
+impl<K: Copy + Ord> TimerQueue<K> {
     /// Creates an empty timer queue.
     pub const fn new() -> Self {
         Self { heap: BinaryHeap::new(), earliest: SortedMap::new() }
@@ -101,8 +103,7 @@ impl<K: Copy + Ord> Agenda<K> {
 
     /// Schedules a tick for `key` at `at`. Does nothing if `at` is `None` or an earlier tick is
     /// already scheduled.
-    #[doc(alias = "schedule")]
-    pub fn want(&mut self, key: K, at: Option<Instant>) {
+    pub fn schedule(&mut self, key: K, at: Option<Instant>) {
         let Some(at) = at else { return };
         if self.earliest.get(&key).is_none_or(|old| at < *old) {
             self.earliest.insert(key, at);
@@ -141,7 +142,7 @@ impl<K: Copy + Ord> Agenda<K> {
     }
 
     /// Removes and returns a key whose deadline has expired at `now`. Tick that child, then pass
-    /// its new deadline to [`want`](Self::want).
+    /// its new deadline to [`schedule`](Self::schedule).
     pub fn pop(&mut self, now: Instant) -> Option<K> {
         // The top entry is never stale, because `forget` and `pop` both remove stale entries from
         // the top.
@@ -164,7 +165,7 @@ impl<K: Copy + Ord> Agenda<K> {
 /// Heaps up to this size are too small to be worth rebuilding.
 const SWEEP_MIN: usize = 64;
 
-impl<K: Copy + Ord> Default for Agenda<K> {
+impl<K: Copy + Ord> Default for TimerQueue<K> {
     fn default() -> Self {
         Self::new()
     }

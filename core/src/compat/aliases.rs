@@ -3,6 +3,7 @@
 pub use crate::access::auth::TokenName as RevokedName;
 pub use crate::basics::id::InstanceId as Boot;
 pub use crate::basics::seed::Rng as Dice;
+pub use crate::basics::timers::TimerQueue as Agenda;
 pub use crate::basics::unix_time as wall;
 pub use crate::basics::unix_time::UnixTime as Wall;
 pub use crate::cluster::gossip::METADATA_PROGRAM as NOTE_PROGRAM;

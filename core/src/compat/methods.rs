@@ -2,6 +2,8 @@
 
 use crate::access::auth::Revoked;
 use crate::basics::seed::{Rng, Seed};
+use crate::basics::time::Instant;
+use crate::basics::timers::TimerQueue;
 use crate::protocols::tunnel::ClientHandshake;
 
 impl ClientHandshake {
@@ -71,6 +73,14 @@ impl crate::protocols::http2::server::Machine {
     #[deprecated(note = "renamed to `read_capacity`")]
     pub fn room(&self) -> usize {
         self.read_capacity()
+    }
+}
+
+impl<K: Copy + Ord> TimerQueue<K> {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `schedule`")]
+    pub fn want(&mut self, key: K, at: Option<Instant>) {
+        self.schedule(key, at);
     }
 }
 

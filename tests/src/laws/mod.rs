@@ -57,7 +57,7 @@ pub trait Subject: Sized {
     /// The maximum number of actions that `poll` may return after a single input.
     const POLLS_MAX: usize = 1024;
     /// Whether extra ticks must leave the deadline exactly unchanged. False for machines whose
-    /// timer queue ([`Agenda`](pico_core::Agenda)) removes stale entries lazily.
+    /// [`TimerQueue`](pico_core::TimerQueue) removes stale entries lazily.
     const DEADLINES_HOLD: bool = true;
     /// Whether the outbox (write queue) must be empty after the machine's final action. False for
     /// single-connection machines that rely on their owner to drop them.

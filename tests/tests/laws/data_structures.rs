@@ -9,7 +9,7 @@ use pico_core::id::{ConnIds, ConnMap, InstanceId, Side};
 use pico_core::routing::{
     Change, EndpointId, FailedAttempt, Failure, Loads, PeerHealth, Routes, Target, Upstream, choose,
 };
-use pico_core::{Agenda, Instant, Outbox, Seed, Timers};
+use pico_core::{Instant, Outbox, Seed, TimerQueue, Timers};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -91,10 +91,10 @@ proptest! {
     fn timer_queue_wakes_every_key_at_its_deadline(
         wants in prop::collection::vec((0_u8..10, 1_u64..1000), 1..100),
     ) {
-        let mut agenda = Agenda::new();
+        let mut agenda = TimerQueue::new();
         let mut latest = BTreeMap::new();
         for (key, at) in wants {
-            agenda.want(key, Some(Instant::from_nanos(at)));
+            agenda.schedule(key, Some(Instant::from_nanos(at)));
             latest.insert(key, Instant::from_nanos(at));
         }
         // Drive the timer queue as a parent machine does: ask each woken child for its actual
@@ -104,7 +104,7 @@ proptest! {
             prop_assert!(agenda.deadline().is_none_or(|at| at >= now));
             while let Some(key) = agenda.pop(now) {
                 match latest.get(&key) {
-                    Some(at) if *at > now => agenda.want(key, Some(*at)),
+                    Some(at) if *at > now => agenda.schedule(key, Some(*at)),
                     Some(at) => {
                         fired.insert(key, (*at, now));
                         latest.remove(&key);

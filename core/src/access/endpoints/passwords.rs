@@ -11,7 +11,7 @@ use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::basics::timers::Agenda;
+use crate::basics::timers::TimerQueue;
 use blake2::{Blake2s256, Digest as _};
 use core::{fmt, mem};
 
@@ -137,7 +137,7 @@ pub(crate) struct Passwords<W> {
     /// Separate from `accepted`, so that wrong passwords cannot evict correct ones.
     rejected: Recent,
     pending: SortedMap<Digest, Pending<W>>,
-    timeouts: Agenda<Digest>,
+    timeouts: TimerQueue<Digest>,
     /// The usage of each rule that has pending checks.
     usage: SortedMap<Arc<str>, Usage>,
     /// The number of pending checks of each tenant.
@@ -172,7 +172,7 @@ impl<W> Passwords<W> {
             accepted: Recent::new(ACCEPTED_MAX),
             rejected: Recent::new(REJECTED_MAX),
             pending: SortedMap::new(),
-            timeouts: Agenda::new(),
+            timeouts: TimerQueue::new(),
             usage: SortedMap::new(),
             tenants: Occupancy::new(),
         }
@@ -209,7 +209,7 @@ impl<W> Passwords<W> {
         let pending = || Pending { rule: Arc::clone(&check.rule), tenant, waiting: Vec::new() };
         self.pending.entry(check.key).or_insert_with(pending).waiting.push(request);
         check.deadline = now + TIMEOUT;
-        self.timeouts.want(check.key, Some(check.deadline));
+        self.timeouts.schedule(check.key, Some(check.deadline));
         Progress::Waiting(is_new.then_some(check))
     }
 

@@ -150,7 +150,7 @@ impl Callers<'_> {
         match self.calls.passwords.check(self.io.now(), check, id) {
             Progress::Decided(decision) => return self.password_decided(id, decision),
             Progress::Waiting(Some(check)) => {
-                self.io.timers.want(Timer::Passwords, Some(check.deadline));
+                self.io.timers.schedule(Timer::Passwords, Some(check.deadline));
                 let message = Message::CheckPassword(check);
                 self.io
                     .push(Action::Letter { to: Recipient::Passwords.address(), letter: message });

@@ -67,7 +67,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
     }
     let id = cx.calls.insert(Box::new(call));
     cx.calls.replays.push_back(id);
-    cx.io.timers.want(Timer::Replay(id), Some(cx.io.now() + REPLAY_TIMEOUT));
+    cx.io.timers.schedule(Timer::Replay(id), Some(cx.io.now() + REPLAY_TIMEOUT));
     // The response is discarded as it arrives, so it needs no flow control.
     services.forward(cx, id, StreamEvent::Credit(usize::MAX / 2));
     if !body.is_empty() {

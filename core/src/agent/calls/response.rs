@@ -98,7 +98,7 @@ impl Callers<'_> {
         self.log(record, listener, None);
         self.calls.outcomes.answered += 1;
         self.calls.replays.push_back(id);
-        self.io.timers.want(Timer::Replay(id), Some(self.io.now()));
+        self.io.timers.schedule(Timer::Replay(id), Some(self.io.now()));
     }
 
     /// Forwards a chunk of the response body. Returns `true` if that finishes the call.
@@ -136,7 +136,7 @@ impl Callers<'_> {
     fn defer_end(&mut self, id: CallId, event: StreamEvent) -> bool {
         if let Some(call) = self.calls.get_mut(id) {
             let end = DeferredEnd::new(self.io.now(), event, &self.io.limits);
-            self.io.timers.want(Timer::DeferredEnd(id), Some(end.due));
+            self.io.timers.schedule(Timer::DeferredEnd(id), Some(end.due));
             call.deferred_end = Some(Box::new(end));
         }
         self.end_response(id)
@@ -148,7 +148,7 @@ impl Callers<'_> {
         if due.is_some_and(|due| due <= self.io.now()) {
             self.release_end(id);
         } else {
-            self.io.timers.want(Timer::DeferredEnd(id), due);
+            self.io.timers.schedule(Timer::DeferredEnd(id), due);
         }
     }
 

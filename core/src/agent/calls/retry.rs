@@ -64,7 +64,7 @@ impl Callers<'_> {
 
     fn hold(&mut self, backend: BackendKey, id: CallId) {
         self.calls.held.entry(backend).or_default().push_back(id);
-        self.io.timers.want(Timer::Held(backend), Some(self.io.now() + RETRY_INTERVAL));
+        self.io.timers.schedule(Timer::Held(backend), Some(self.io.now() + RETRY_INTERVAL));
     }
 
     /// Fails a call in flight because its service has stopped answering liveness probes.

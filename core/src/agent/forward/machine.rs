@@ -12,7 +12,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::basics::timers::Agenda;
+use crate::basics::timers::TimerQueue;
 use crate::interface::host::{Action, Event, Fault, Host, Input, Notice, Port, SocketOptions};
 
 /// Forwards the connections that are accepted on [`Port::Proxy`] to one TCP endpoint.
@@ -22,7 +22,7 @@ pub struct Forwarder {
     sessions: SortedMap<SessionId, Box<Session>>,
     /// The number of connections accepted so far, which is the ID of the latest one.
     accepted: SessionId,
-    timers: Agenda<SessionId>,
+    timers: TimerQueue<SessionId>,
     state: State,
     /// Whether the driver can still report new connections.
     listening: bool,
@@ -45,7 +45,7 @@ impl Forwarder {
             io: Io::new(options, seed, limits),
             sessions: SortedMap::new(),
             accepted: 0,
-            timers: Agenda::new(),
+            timers: TimerQueue::new(),
             state: State::Running,
             listening: true,
         }
@@ -140,7 +140,7 @@ impl Forwarder {
             self.timers.forget(id);
             self.io.reports.push_back(Report::Closed(outcome));
         } else {
-            self.timers.want(id, session.deadline());
+            self.timers.schedule(id, session.deadline());
         }
     }
 

@@ -449,7 +449,7 @@ impl State {
 /// Sets a listener's timer to fire after `delay`.
 fn schedule(io: &mut Io, key: ListenerKey, delay: Duration) {
     io.timers.forget(Timer::Health(key));
-    io.timers.want(Timer::Health(key), Some(io.now() + delay));
+    io.timers.schedule(Timer::Health(key), Some(io.now() + delay));
 }
 
 /// Returns the transport if the service receives ordinary requests over HTTP/2.

@@ -122,7 +122,7 @@ impl Agent {
         self.tunnels.stop(&mut self.io, keys);
         for key in keys {
             self.serve(|services, cx| services.drain(cx, Some(*key)));
-            self.io.timers.want(Timer::Grace(Some(*key)), Some(self.io.now() + self.grace));
+            self.io.timers.schedule(Timer::Grace(Some(*key)), Some(self.io.now() + self.grace));
         }
         self.removed.extend(keys);
     }

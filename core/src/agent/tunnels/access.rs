@@ -130,7 +130,7 @@ impl AccessView {
         let url = urls.iter().find(|url| url.starts_with("http") && !url.contains('*'));
         let until = *wait_until.get_or_insert(io.now() + URL_WAIT);
         if url.is_none() && io.now() < until {
-            io.timers.want(Timer::LinkUrl(key), Some(until));
+            io.timers.schedule(Timer::LinkUrl(key), Some(until));
             return None;
         }
         let url = url.map_or("", |url| url.trim_end_matches('/'));

@@ -45,7 +45,7 @@ impl Tunnels {
             Stage::Waiting(until) | Stage::Trying { slow_at: Some(until), .. }
                 if until > io.now() =>
             {
-                io.timers.want(Timer::Registration(at), Some(until));
+                io.timers.schedule(Timer::Registration(at), Some(until));
             }
             Stage::Trying { conn, tried, slow_at: Some(_), retry_after } => {
                 self.set_stage(io, at, Stage::Trying { conn, tried, slow_at: None, retry_after });
@@ -139,7 +139,7 @@ impl Tunnels {
             }
             let trial = self.dials.is_trial();
             let until = now + if trial { io.limits.dial_timeout } else { io.limits.slow_dial };
-            io.timers.want(Timer::Registration(at), Some(until));
+            io.timers.schedule(Timer::Registration(at), Some(until));
             self.dial_next(io, at, 0, Some(until), Fault::NoSuchHost.into());
         }
     }
@@ -213,7 +213,7 @@ impl Tunnels {
             matches!(why, DisconnectReason::Fault(Fault::Proxy(why)) if why.is_auth_failure());
         if rejected {
             let until = self.dials.refused(io.now(), io.limits.backoff_max);
-            io.timers.want(Timer::Dials, Some(until));
+            io.timers.schedule(Timer::Dials, Some(until));
         }
         rejected
     }
@@ -292,7 +292,7 @@ impl Tunnels {
     /// Schedules a registration's next attempt after the delay `wait`.
     pub(super) fn wait(&mut self, io: &mut Io, at: Slot, wait: Duration) {
         let until = io.now() + wait;
-        io.timers.want(Timer::Registration(at), Some(until));
+        io.timers.schedule(Timer::Registration(at), Some(until));
         self.set_stage(io, at, Stage::Waiting(until));
     }
 

@@ -56,9 +56,9 @@ impl Tunnels {
         let busy = self.group(at).all().filter_map(|one| self.busy(one));
         let until = busy.fold(since + MIN_LIFETIME, Instant::max);
         if until > io.now() {
-            io.timers.want(Timer::Registration(at), Some(until));
+            io.timers.schedule(Timer::Registration(at), Some(until));
         } else if self.uplinks.tunnel(conn).is_some_and(|tunnel| tunnel.calls() > 0) {
-            io.timers.want(Timer::Registration(at), Some(io.now() + MIN_LIFETIME));
+            io.timers.schedule(Timer::Registration(at), Some(io.now() + MIN_LIFETIME));
         } else {
             self.drain_extra(io, at);
         }

@@ -18,7 +18,7 @@ use crate::basics::seed::{Rng, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::throttle::Throttle;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::timers::Agenda;
+use crate::basics::timers::TimerQueue;
 use crate::interface::log_event::JoinError;
 use crate::routing::EndpointId;
 
@@ -244,7 +244,7 @@ pub struct Machine {
     pub(super) clock: Monotonic,
     /// The wall-clock time, which is only compared with that of other members.
     pub(super) unix_time: Option<crate::basics::unix_time::UnixTime>,
-    pub(super) timers: Agenda<Key>,
+    pub(super) timers: TimerQueue<Key>,
     pub(super) actions: VecDeque<Action>,
     pub(super) counts: Counts,
     pub(super) members: Members,
@@ -311,7 +311,7 @@ impl Machine {
             rng: seed.fork("gossip").into_rng(),
             clock: Monotonic::starting_at(now),
             unix_time: None,
-            timers: Agenda::new(),
+            timers: TimerQueue::new(),
             actions: VecDeque::new(),
             counts: Counts::default(),
             members: Members::default(),
@@ -363,7 +363,7 @@ impl Machine {
     /// Sets the timer `key` to fire at `at`, or now if `at` has passed. A deadline in the past
     /// would be mistaken for a stall of this node.
     pub(super) fn at(&mut self, key: Key, at: Instant) {
-        self.timers.want(key, Some(at.max(self.now())));
+        self.timers.schedule(key, Some(at.max(self.now())));
     }
 
     /// Queues an action, unless this node has already left the cluster.

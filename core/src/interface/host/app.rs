@@ -49,7 +49,7 @@ use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::timers::{Agenda, Timers};
+use crate::basics::timers::{TimerQueue, Timers};
 use bytes::Buf as _;
 use core::ops::{Deref, DerefMut};
 
@@ -159,12 +159,12 @@ pub trait App: Sized {
     /// schedules the connection's next deadline.
     fn tell(&mut self, conn: ConnId) {
         let capacity = self.room_for(conn);
-        let Io { conns, agenda, actions, .. } = self.io_mut();
+        let Io { conns, timer_queue, actions, .. } = self.io_mut();
         let Some(Held { machine, interest: Some(interest), .. }) = conns.get_mut(conn) else {
             return;
         };
         interest.tell(conn, Some(machine.outbox()), capacity, actions);
-        agenda.want(conn, machine.deadline());
+        timer_queue.schedule(conn, machine.deadline());
     }
 
     /// Half-closes the connection after its queued output. Does nothing if a FIN was already
@@ -198,7 +198,7 @@ pub struct Io<A: App> {
     pub clock: Monotonic,
     /// Actions waiting for the driver to poll them.
     pub actions: VecDeque<Action<A::Letter>>,
-    agenda: Agenda<ConnId>,
+    timer_queue: TimerQueue<ConnId>,
     ids: ConnIds,
 }
 
@@ -249,7 +249,7 @@ impl<A: App> Io<A> {
     /// Removes a connection that is already closed.
     pub fn forget(&mut self, conn: ConnId) -> Option<Held<A>> {
         let held = self.conns.remove(conn)?;
-        self.agenda.forget(conn);
+        self.timer_queue.forget(conn);
         if held.dialed {
             self.ids.release(conn);
         }
@@ -319,7 +319,7 @@ impl<A: App> Machine for A {
 
     fn tick(&mut self, now: Instant) {
         let now = self.io_mut().clock.advance(now);
-        while let Some(conn) = self.io_mut().agenda.pop(now) {
+        while let Some(conn) = self.io_mut().timer_queue.pop(now) {
             if let Some(held) = self.io_mut().conns.get_mut(conn) {
                 held.machine.tick(now);
             }
@@ -336,8 +336,8 @@ impl<A: App> Machine for A {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let Io { agenda, timers, .. } = self.io();
-        [agenda.deadline(), timers.deadline()].into_iter().flatten().min()
+        let Io { timer_queue, timers, .. } = self.io();
+        [timer_queue.deadline(), timers.deadline()].into_iter().flatten().min()
     }
 }
 
@@ -360,7 +360,7 @@ impl<A: App> Default for Io<A> {
             timers: Timers::new(),
             clock: Monotonic::default(),
             actions: VecDeque::new(),
-            agenda: Agenda::new(),
+            timer_queue: TimerQueue::new(),
             ids: ConnIds::new(Side::Dialed),
         }
     }

@@ -26,7 +26,7 @@ use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::timers::{Agenda, Timers};
+use crate::basics::timers::{TimerQueue, Timers};
 use crate::protocols::head::Fields;
 use crate::protocols::http1::{Activity, rules};
 
@@ -38,7 +38,7 @@ pub(super) struct Connection<A> {
     pub(super) side: Side,
     pub(super) timers: Timers<Timer>,
     /// The timer queue for per-stream timeouts.
-    pub(super) stream_timers: Agenda<StreamId>,
+    pub(super) stream_timers: TimerQueue<StreamId>,
     pub(super) input: BytesMut,
     pub(super) reading: Reading,
     /// Whether the peer has sent a valid HTTP/2 frame.
@@ -102,7 +102,7 @@ impl<A: CommonAction> Connection<A> {
             clock: Monotonic::starting_at(now),
             side,
             timers: Timers::new(),
-            stream_timers: Agenda::new(),
+            stream_timers: TimerQueue::new(),
             input: BytesMut::new(),
             reading,
             greeted: false,

@@ -17,7 +17,7 @@ use super::stream::{Progress, Stream, Timeout};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::timers::Agenda;
+use crate::basics::timers::TimerQueue;
 use crate::protocols::http1::Activity;
 
 /// The lifecycle state of the connection.
@@ -252,7 +252,7 @@ impl<A: CommonAction> Connection<A> {
         self.reading = Reading::Discard;
         self.input = BytesMut::new();
         self.timers.clear_all();
-        self.stream_timers = Agenda::new();
+        self.stream_timers = TimerQueue::new();
         self.lost = self.sender.clear();
         if self.lost > 0 {
             // Withdraw the FIN, so that truncated output does not appear complete.
@@ -339,7 +339,7 @@ impl<A: CommonAction> Connection<A> {
     pub(super) fn watch(&mut self, id: StreamId) {
         let stream = self.streams.get(&id);
         let late = stream.and_then(|stream| stream.deadline(&self.limits));
-        self.stream_timers.want(id, late.map(|(at, _)| at));
+        self.stream_timers.schedule(id, late.map(|(at, _)| at));
     }
 
     /// Returns the next stream that has timed out, and the kind of timeout.

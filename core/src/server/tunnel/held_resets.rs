@@ -5,7 +5,7 @@ use crate::basics::limits::Limits;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::basics::timers::Agenda;
+use crate::basics::timers::TimerQueue;
 use crate::protocols::rpc::Reset;
 use crate::protocols::tcp::flush_timeout;
 use crate::proxy::call::{Body, Call};
@@ -14,7 +14,7 @@ use crate::proxy::call::{Body, Call};
 #[derive(Debug)]
 pub(super) struct HeldResets {
     held: SortedMap<StreamId, Held>,
-    timers: Agenda<StreamId>,
+    timers: TimerQueue<StreamId>,
 }
 
 /// The side of a call that has sent a reset.
@@ -34,7 +34,7 @@ struct Held {
 
 impl HeldResets {
     pub(super) const fn new() -> Self {
-        Self { held: SortedMap::new(), timers: Agenda::new() }
+        Self { held: SortedMap::new(), timers: TimerQueue::new() }
     }
 
     /// Holds the reset if it comes from a TCP client or service or follows a raw stream's complete
@@ -78,7 +78,7 @@ impl HeldResets {
         if queued < core::mem::replace(&mut held.queued, queued) {
             let timeout = flush_timeout(limits, body.is_some_and(Body::has_ended));
             self.timers.forget(stream);
-            self.timers.want(stream, Some(now + timeout));
+            self.timers.schedule(stream, Some(now + timeout));
         }
         None
     }

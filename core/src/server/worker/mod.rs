@@ -46,7 +46,7 @@ use crate::basics::seed::{Rng, Seed};
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::timers::Agenda;
+use crate::basics::timers::TimerQueue;
 use crate::basics::unix_time::UnixTime;
 use crate::interface::event::{self, Events};
 use crate::interface::host::port_change::PortChange;
@@ -102,7 +102,7 @@ pub struct Worker {
     serving: SortedMap<(RouteKey, u64), ConnId>,
     /// The tunnels that have outlived a heartbeat timeout.
     retired: SortedSet<ConnId>,
-    agenda: Agenda<ConnId>,
+    timer_queue: TimerQueue<ConnId>,
     actions: VecDeque<Action<Message>>,
     events: Events,
     clock: Monotonic,
@@ -169,7 +169,7 @@ impl Worker {
             public_ports: PublicPorts::new(id, Arc::clone(&shared)),
             serving: SortedMap::new(),
             retired: SortedSet::new(),
-            agenda: Agenda::new(),
+            timer_queue: TimerQueue::new(),
             actions: VecDeque::new(),
             events: Events::default(),
             clock: Monotonic::starting_at(now),
@@ -363,14 +363,14 @@ impl Worker {
         let deadline = entry.connection().deadline();
         if deadline.is_some_and(|at| entry.due.is_none_or(|due| at < due)) {
             entry.due = deadline;
-            self.agenda.want(conn, deadline);
+            self.timer_queue.schedule(conn, deadline);
         }
     }
 
     fn remove(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.remove(conn) else { return };
         host::close(conn, entry.connection().was_cut(), &mut self.actions);
-        self.agenda.forget(conn);
+        self.timer_queue.forget(conn);
         self.retired.remove(&conn);
         self.authorizer.forget(conn);
         self.uncount(entry.counted);
@@ -441,7 +441,7 @@ impl Machine for Worker {
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         self.tick_shaper();
-        while let Some(conn) = self.agenda.pop(now) {
+        while let Some(conn) = self.timer_queue.pop(now) {
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.due = None;
                 entry.updated(now, self.unix_time, &self.snapshot).tick(now);
@@ -469,7 +469,7 @@ impl Machine for Worker {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        let next = self.agenda.deadline();
+        let next = self.timer_queue.deadline();
         let next = earlier(earlier(next, self.due()), self.admin_requests.deadline());
         let next = earlier(earlier(next, self.meter.deadline()), self.pings.deadline());
         let next = earlier(earlier(next, self.shaper.deadline()), self.authorizer.deadline());
