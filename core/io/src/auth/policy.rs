@@ -30,7 +30,7 @@ pub(crate) struct Policy {
 
 /// The circumstances of a verification.
 #[derive(Clone, Copy)]
-pub(super) struct Occasion {
+pub(super) struct Context {
     /// The time, in Unix seconds.
     pub(super) now: u64,
     /// Whether the token is already in use. Its expiry is then no reason for refusal, so that changes
@@ -38,8 +38,8 @@ pub(super) struct Occasion {
     pub(super) again: bool,
 }
 
-impl Occasion {
-    /// Returns the occasion of a token that is presented at `now`.
+impl Context {
+    /// Returns the context of a token that is presented at `now`.
     pub(super) const fn first(now: u64) -> Self {
         Self { now, again: false }
     }
@@ -159,19 +159,19 @@ impl Policy {
     pub(super) fn verify(
         &self,
         token: &Token,
-        occasion: Occasion,
+        context: Context,
         revocations: &Index,
     ) -> Result<Principal, Refusal> {
         let header = decode_header(token.as_bytes()).map_err(|_| Refusal::Malformed)?;
         let unrevoked_id = |claims: &Claims| {
             let id = token_id(claims, token.as_bytes());
-            revocations::check(revocations, claims, &id, occasion.now)?;
+            revocations::check(revocations, claims, &id, context.now)?;
             Ok(Some(TokenName::new(&id)))
         };
         if let Some((keys, audience)) = &self.own {
             match keys.verify(&header, token.as_bytes()) {
                 Ok(claims) => {
-                    let mut holder = own(&claims, audience, occasion)?;
+                    let mut holder = own(&claims, audience, context)?;
                     holder.grant.id = unrevoked_id(&claims)?;
                     return Ok(holder);
                 }
@@ -183,7 +183,7 @@ impl Policy {
         let claimed = claimed.map_err(|_| Refusal::Malformed)?;
         // Check revocations first, so that they apply even while the issuer's keys are unavailable.
         let id = unrevoked_id(&claimed)?;
-        let Principal { role, grant, .. } = self.by_rules(&header, &claimed, token, occasion)?;
+        let Principal { role, grant, .. } = self.by_rules(&header, &claimed, token, context)?;
         Ok(Principal::new(role, Grant { id, ..grant }))
     }
 
@@ -193,11 +193,10 @@ impl Policy {
         header: &Header,
         claimed: &Claims,
         token: &Token,
-        occasion: Occasion,
+        context: Context,
     ) -> Result<Principal, Refusal> {
         let (mut granted, mut refused) = (None::<Principal>, Refusal::Unknown);
-        for (_, found) in
-            each_rule(self.rules.candidates(claimed), header, claimed, token, occasion)
+        for (_, found) in each_rule(self.rules.candidates(claimed), header, claimed, token, context)
         {
             match found {
                 Ok(holder) => match &mut granted {
@@ -225,7 +224,7 @@ impl Policy {
         let claimed = claimed.ok()?;
         let issuer = claimed.get("iss").and_then(Value::as_str);
         let rules = self.rules.iter().filter(|rule| Some(&*rule.issuer) == issuer);
-        let found = each_rule(rules.collect(), &header, &claimed, &token, Occasion::first(now));
+        let found = each_rule(rules.collect(), &header, &claimed, &token, Context::first(now));
         Some(found.map(|(name, found)| (name.to_owned(), found)).collect())
     }
 }
@@ -236,21 +235,21 @@ fn each_rule<'a>(
     header: &Header,
     claimed: &Claims,
     token: &Token,
-    occasion: Occasion,
+    context: Context,
 ) -> impl Iterator<Item = (&'a str, Result<Principal, Refusal>)> {
     // Cache the result per key set: rules often share keys, and signature checks are expensive.
     let mut known = Vec::new();
     rules.into_iter().map(move |rule| {
         let verdict = match rule.claims(header, token, &mut known) {
-            Ok(claims) => rule.grant(&claims, occasion),
+            Ok(claims) => rule.grant(&claims, context),
             // A token in use is kept only during the first fetch of a rule that may accept it.
             // Otherwise an unreachable issuer would outweigh the removal of a rule.
-            Err(Refusal::NoKeys(source)) if occasion.again => {
+            Err(Refusal::NoKeys(source)) if context.again => {
                 let why =
                     if source.is_new() { Refusal::NoKeys(source) } else { Refusal::Unconfirmed };
-                rule.grant(claimed, occasion).and(Err(why))
+                rule.grant(claimed, context).and(Err(why))
             }
-            Err(Refusal::Keys(_)) if occasion.again => Err(Refusal::NoSuchKey),
+            Err(Refusal::Keys(_)) if context.again => Err(Refusal::NoSuchKey),
             Err(why) => Err(why),
         };
         (&*rule.name, verdict)
@@ -293,11 +292,11 @@ impl Rule {
     }
 
     /// Checks verified claims against this rule and returns what they allow.
-    fn grant(&self, claims: &Claims, occasion: Occasion) -> Result<Principal, Refusal> {
+    fn grant(&self, claims: &Claims, context: Context) -> Result<Principal, Refusal> {
         if !self.audience.iter().any(|audience| has_audience(claims, audience)) {
             return Err(Refusal::Audience(self.audience.join(" or ")));
         }
-        let grant = check_validity(claims, occasion)?;
+        let grant = check_validity(claims, context)?;
         if let Some((claim, _)) = self.claims.iter().find(|(claim, is)| !claim.is(is, claims)) {
             return Err(Refusal::Rule(self.name.clone(), claim.name().to_owned()));
         }
@@ -307,18 +306,14 @@ impl Rule {
 }
 
 /// Checks the claims of a cluster-signed token and returns what they allow.
-pub(super) fn own(
-    claims: &Claims,
-    audience: &str,
-    occasion: Occasion,
-) -> Result<Principal, Refusal> {
+pub(super) fn own(claims: &Claims, audience: &str, context: Context) -> Result<Principal, Refusal> {
     let role = match (has_audience(claims, audience), audience == token::audience(ADMIN)) {
         (true, false) => Role::User,
         (true, true) => Role::Operator,
         (false, true) if has_audience(claims, &token::audience(ADMIN_READ)) => Role::Reader,
         (false, _) => return Err(Refusal::Audience(audience.to_owned())),
     };
-    let grant = check_validity(claims, occasion)?;
+    let grant = check_validity(claims, context)?;
     let listed = claims.get("endpoints").and_then(Value::as_array).into_iter().flatten();
     let endpoints = listed.filter_map(|one| EndpointPattern::parse(one.as_str()?).ok());
     Ok(Principal::new(role, Grant { endpoints: endpoints.collect(), ..grant }))
@@ -335,7 +330,7 @@ pub fn has_audience(claims: &Claims, audience: &str) -> bool {
 
 /// Checks the token's validity period (`exp`, `nbf` and `iat`). Returns a `Grant` with the token's
 /// subject and remaining lifetime.
-fn check_validity(claims: &Claims, occasion: Occasion) -> Result<Grant, Refusal> {
+fn check_validity(claims: &Claims, context: Context) -> Result<Grant, Refusal> {
     let mut token = revocations::read_identity(claims)?;
     token.id = identifier(claims, "jti")?;
     let expired = || Refusal::Expired(token.display_name());
@@ -344,7 +339,7 @@ fn check_validity(claims: &Claims, occasion: Occasion) -> Result<Grant, Refusal>
         // A token with a malformed start never becomes valid.
         token.not_before = Some(date(claims, "nbf").unwrap_or(u64::MAX));
     }
-    token.to_grant(occasion.now, occasion.again).map_err(|error| match error {
+    token.to_grant(context.now, context.again).map_err(|error| match error {
         ClaimsError::Expired => Refusal::Expired(token.display_name()),
         ClaimsError::NotYetValid => Refusal::NotYetValid,
         ClaimsError::NotYetIssued => Refusal::NotYetIssued,

@@ -97,7 +97,7 @@ pub fn diagnose(token: &str, endpoint: &str, now: u64) -> Option<String> {
 pub fn rejection_reason(claims: &Claims, now: u64) -> Option<String> {
     let mut flaw = None;
     for port in PORTS {
-        match policy::own(claims, &audience(port), policy::Occasion::first(now)) {
+        match policy::own(claims, &audience(port), policy::Context::first(now)) {
             Ok(holder) if port == ADMIN || !holder.grant.endpoints.is_empty() => return None,
             Ok(_) => flaw = Some("the token allows no endpoints".into()),
             Err(policy::Refusal::Audience(_)) => {}

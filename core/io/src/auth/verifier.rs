@@ -1,6 +1,6 @@
 //! Adds signatures, the keys of issuers and logging to core's token verifier.
 
-use super::policy::{Occasion, Policy, Refusal};
+use super::policy::{Context, Policy, Refusal};
 use super::source::{KEY_WAIT_TIMEOUT, WaitSlot};
 use super::{AuthPort, Fetch};
 use crate::log;
@@ -145,15 +145,15 @@ impl Verifier {
             return result.map_err(Refusal::Credential);
         }
         let policy = self.policy(check.port()).ok_or(Refusal::Unknown)?;
-        let occasion = Occasion { now: self.inner.unix_time(), again: check.is_recheck() };
-        let result = policy.verify(&token, occasion, self.inner.revocations());
+        let context = Context { now: self.inner.unix_time(), again: check.is_recheck() };
+        let result = policy.verify(&token, context, self.inner.revocations());
         let cause = match result {
             Err(Refusal::Expired(_)) => Cause::TokenExpired,
             Err(Refusal::Revoked(_)) => Cause::TokenRevoked,
             Ok(_) | Err(_) => return result,
         };
         // A token can be refused for these causes before its signature is checked.
-        let lenient = Occasion { again: true, ..occasion };
+        let lenient = Context { again: true, ..context };
         if check.port() == Port::Upstream
             && let Ok(holder) = policy.verify(&token, lenient, &Index::default())
         {

@@ -16,13 +16,13 @@ pub(super) struct Coverage {
 }
 
 /// Which nodes respond, and which may be running beyond a partition.
-pub(in crate::server) struct Attendance<'a> {
+pub(in crate::server) struct Reachability<'a> {
     gossip: Option<&'a gossip::Machine>,
     /// The IDs of the responding nodes by address. A restart can change either of the two.
     present: BTreeMap<String, String>,
 }
 
-impl<'a> Attendance<'a> {
+impl<'a> Reachability<'a> {
     pub(in crate::server) fn new(gossip: Option<&'a gossip::Machine>) -> Self {
         let all = gossip.into_iter().flat_map(|it| it.members().chain([it.me()]));
         let present = all.filter(|it| matches!(it.state, State::Alive | State::Leaving));
@@ -60,7 +60,7 @@ impl Coverage {
         let node = tx.node;
         let day_at =
             |age: u64| tx.request.unix.saturating_sub(age + SETTLING_SECONDS) / DAY_SECONDS;
-        let nodes = Attendance::new(node.gossip);
+        let nodes = Reachability::new(node.gossip);
         let days = nodes.watermarks(tx.records).map(|it| it.day);
         // Nodes of version 0.1.3 have no watermark.
         let silent = nodes.silent_since().map(|it| day_at(node.now.since(it).as_secs()));

@@ -45,7 +45,7 @@ pub(in crate::server) struct Management {
 
 /// The rest of the node, as a request sees it.
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
-pub(in crate::server) struct Surroundings<'a> {
+pub(in crate::server) struct Context<'a> {
     pub(in crate::server) now: Instant,
     pub(in crate::server) config: &'a NodeConfig,
     pub(in crate::server) snapshot: &'a Snapshot,
@@ -102,7 +102,7 @@ impl Management {
     pub(in crate::server) fn run(
         &mut self,
         (request, command): (&Arc<Request>, &Command),
-        node: &Surroundings<'_>,
+        node: &Context<'_>,
         records: &mut records::Machine,
     ) -> Option<(Output, Vec<Record>)> {
         let mut tx = Transaction {

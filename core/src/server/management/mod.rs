@@ -23,9 +23,9 @@ mod transaction;
 pub(super) mod usage;
 mod users;
 
-pub(super) use coverage::Attendance;
+pub(super) use coverage::Reachability;
 pub(super) use last_use::LastUse;
-pub(super) use machine::{Action, Management, Surroundings};
+pub(super) use machine::{Action, Context, Management};
 
 use crate::basics::prelude::*;
 use crate::protocols::head::RequestHead;

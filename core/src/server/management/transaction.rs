@@ -1,7 +1,7 @@
 //! One request's view of the objects, and its writes.
 
 use super::peers::Peers;
-use super::{Body, Command, Error, Output, PORTS_SINCE, Surroundings};
+use super::{Body, Command, Context, Error, Output, PORTS_SINCE};
 use crate::access::auth::EndpointPattern;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -24,7 +24,7 @@ use serde_json::{Map, Value, json};
 pub(in crate::server) struct Transaction<'a> {
     pub(super) request: &'a Request,
     pub(super) command: &'a Command,
-    pub(super) node: &'a Surroundings<'a>,
+    pub(super) node: &'a Context<'a>,
     pub(super) records: &'a mut records::Machine,
     /// The objects as they were before the request.
     pub(super) index: &'a Index,

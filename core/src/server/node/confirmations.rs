@@ -12,7 +12,7 @@ use crate::basics::time::Instant;
 use crate::cluster::records::{self, Push, Record};
 use crate::routing::{Peer, PeerHealth};
 use crate::server::admin::{Request, RequestId};
-use crate::server::management::{Attendance, Error, Output, TURNS_SINCE, ports};
+use crate::server::management::{Error, Output, Reachability, TURNS_SINCE, ports};
 use crate::server::message::{Enforced, ToWorker};
 
 /// The changes that have been made, and whose responses wait.
@@ -114,7 +114,8 @@ impl Confirmations {
 impl Node {
     /// Returns whether a node may be running beyond a partition: it neither responds nor has left.
     pub(super) fn misses_nodes(&self) -> bool {
-        !self.join_failures().is_empty() || Attendance::new(self.gossip()).is_partial(&self.records)
+        !self.join_failures().is_empty()
+            || Reachability::new(self.gossip()).is_partial(&self.records)
     }
 
     /// Pushes the `written` records to the other nodes, and waits for the change to take effect.

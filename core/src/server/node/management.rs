@@ -13,7 +13,7 @@ use crate::cluster::records::{Input, Kind, Page, Push, TurnRequest};
 use crate::routing::Peers;
 use crate::server::admin::{Operation, Request, RequestId, Response};
 use crate::server::directory_entry::DirectoryEntry;
-use crate::server::management::{Action, Management, PORTS_SINCE, Surroundings, TURNS_SINCE};
+use crate::server::management::{Action, Context, Management, PORTS_SINCE, TURNS_SINCE};
 use crate::server::message::ToWorker;
 
 impl Node {
@@ -67,7 +67,7 @@ impl Node {
         let Some(management) = &mut self.management else {
             return self.respond(request.id, Response::Error(Reason::NotFound));
         };
-        let node = Surroundings {
+        let node = Context {
             now: self.clock.now(),
             config: &self.config,
             snapshot: &self.snapshot,

@@ -12,7 +12,7 @@ use std::path::Path;
 
 const KEY: Key = Key::new([7; 32]);
 const NOW: u64 = 1_800_000_000;
-const AGAIN: Occasion = Occasion { now: NOW, again: true };
+const AGAIN: Context = Context { now: NOW, again: true };
 
 /// Returns a token of the issuer `a`, with additional or replaced claims.
 fn token(more: &Value) -> Token {
@@ -61,7 +61,7 @@ fn a_revoked_subject_is_refused_whatever_form_its_claims_have() {
         (json!({"sub": 42, "iat": (NOW + 1) * 1_000}), true),
         (json!({"sub": 43, "iat": NOW + 30}), true),
     ] {
-        let found = policy.verify(&token(&claims), Occasion::first(NOW + 1), &index);
+        let found = policy.verify(&token(&claims), Context::first(NOW + 1), &index);
         assert_eq!(found.is_ok(), valid, "{claims}");
     }
 }
@@ -93,8 +93,7 @@ fn read_only_audience_is_valid_only_on_the_admin_port() {
 #[test]
 fn every_token_has_an_id_and_a_revocation_can_name_the_issuer() {
     let policy = policy(&(rule("a", &key_set(), "") + &rule("b", &key_set(), "")));
-    let verify =
-        |claims, index: &Index| policy.verify(&token(&claims), Occasion::first(NOW), index);
+    let verify = |claims, index: &Index| policy.verify(&token(&claims), Context::first(NOW), index);
     for claims in [json!({"jti": "x"}), json!({"jti": 7}), json!({"jti": ""}), json!({})] {
         let id = verify(claims.clone(), &Index::default()).unwrap().grant.id.unwrap();
         let index = revocations(Revoked::Token, id);
@@ -117,7 +116,7 @@ fn expired_token_in_use_stays_valid_only_while_a_rule_accepts_it() {
     // The log is throttled per category, which must not depend on the token.
     let categories = ["one", "two"].map(|subject| {
         let token = token(&json!({"exp": 5, "sub": subject}));
-        kept.verify(&token, Occasion::first(NOW), &none).unwrap_err().category()
+        kept.verify(&token, Context::first(NOW), &none).unwrap_err().category()
     });
     assert_eq!(categories[0], categories[1]);
 }
