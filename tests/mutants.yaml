@@ -1811,13 +1811,13 @@
   find: "it.objects >= objects && "
   replace: ""
   killed-by: { tests: [server::management] }
-- name: two-nodes-have-the-turn
-  file: core/src/server/node/turns.rs
+- name: two-nodes-hold-the-write-lock
+  file: core/src/server/node/write_lock.rs
   find: "(request.ticket, request.from) < own"
   replace: "(request.ticket, request.from) != own"
   killed-by: { simulator: run --scenario tenants }
-- name: change-does-not-wait-for-its-turn
-  file: core/src/server/node/turns.rs
+- name: change-does-not-wait-for-the-write-lock
+  file: core/src/server/node/write_lock.rs
   find: "is_over = false"
   replace: "is_over = true"
   killed-by: { simulator: run --scenario tenants }

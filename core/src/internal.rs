@@ -210,6 +210,6 @@ pub mod revocations {
 pub mod records {
     pub use crate::cluster::records::{
         Action, Input, KEY_MAX, Kind, Machine, NEVER, Options, PULLS_MAX, Page, Push, Record,
-        Request, Summary, TurnRequest, VALUE_MAX, WriteError,
+        Request, Summary, VALUE_MAX, WriteError, WriteLockRequest,
     };
 }

@@ -1,7 +1,7 @@
 //! Fuzzes the codec of replicated records.
 
 use pico_core::gossip::{Input, directory::Op};
-use pico_core::internal::records::{Page, Push, Record, Request, TurnRequest};
+use pico_core::internal::records::{Page, Push, Record, Request, WriteLockRequest};
 use pico_core::internal::server::DirectoryEntry;
 use pico_core::routing::EndpointId;
 
@@ -10,7 +10,7 @@ pub(super) fn packets(data: &[u8]) {
     if let Ok(request) = Request::decode(data) {
         assert_eq!(request.encode(), data);
     }
-    if let Ok(request) = TurnRequest::decode(data) {
+    if let Ok(request) = WriteLockRequest::decode(data) {
         assert_eq!(request.encode(), data);
     }
     if let Ok(page) = Page::decode(data) {

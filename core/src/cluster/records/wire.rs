@@ -105,9 +105,9 @@ impl Push {
     }
 }
 
-/// A request for the turn to change managed objects. The response is a [`Page`] of objects.
+/// A request for the write lock to change managed objects. The response is a [`Page`] of objects.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TurnRequest {
+pub struct WriteLockRequest {
     /// The instance that asks.
     pub from: InstanceId,
     /// The position in the queue. The lower instance ID goes first among equal tickets.
@@ -118,10 +118,10 @@ pub struct TurnRequest {
     pub after: u64,
 }
 
-impl TurnRequest {
+impl WriteLockRequest {
     /// Encodes the request as the body of a sync request.
     pub fn encode(self) -> Bytes {
-        let mut out = encode_header(TURN_TAG, self.to, self.after);
+        let mut out = encode_header(WRITE_LOCK_TAG, self.to, self.after);
         out.extend(self.from.0.to_be_bytes());
         varint::put(&mut out, self.ticket);
         out.into()
@@ -129,7 +129,7 @@ impl TurnRequest {
 
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
-        let (to, after, mut rest) = decode_header(TURN_TAG, body)?;
+        let (to, after, mut rest) = decode_header(WRITE_LOCK_TAG, body)?;
         let (from, ticket) = (InstanceId(u64::from_be_bytes(rest.array()?)), rest.number()?);
         rest.finish()?;
         Ok(Self { from, ticket, to, after })
@@ -152,7 +152,7 @@ fn decode_header(tag: u8, body: &[u8]) -> Result<(InstanceId, u64, Cursor<'_>), 
 const TAG: u8 = 3;
 /// The first byte of a push.
 const PUSH_TAG: u8 = 4;
-/// The first byte of a request for a turn.
-const TURN_TAG: u8 = 5;
+/// The first byte of a request for the write lock.
+const WRITE_LOCK_TAG: u8 = 5;
 /// The optional last byte of a request.
 const SKIPS_HISTORY: u8 = 0xff;

@@ -1,7 +1,7 @@
 //! The control plane's part of the management API: runs requests, and audits their changes.
 
 use super::peers::Peers;
-use super::{Command, Error, Output, TURNS_SINCE, Transaction, audit};
+use super::{Command, Error, Output, Transaction, WRITE_LOCK_SINCE, audit};
 use crate::access::auth::{self, Revocation};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -145,7 +145,7 @@ impl Management {
                 self.has_copy |= !written.is_empty();
                 written.extend(change.and_then(|it| self.audit(request, node.config, it, records)));
                 if written.iter().any(|it| it.kind.is_object())
-                    && node.oldest_version.is_some_and(|it| it < TURNS_SINCE)
+                    && node.oldest_version.is_some_and(|it| it < WRITE_LOCK_SINCE)
                 {
                     output.warn("unsupported_node", UNORDERED);
                 }

@@ -72,7 +72,7 @@ impl core::fmt::Debug for Command {
 
 /// The headers that handlers read. Others are dropped, because they include the token.
 const HEADERS: [&[u8]; 5] = [b"accept", b"host", b"idempotency-key", b"if-match", b"if-none-match"];
-/// The first version whose nodes take turns to change objects.
-pub(super) const TURNS_SINCE: [u32; 3] = [0, 1, 4];
+/// The first version whose nodes acquire the write lock to change objects.
+pub(super) const WRITE_LOCK_SINCE: [u32; 3] = [0, 1, 4];
 /// The first version with public ports and wildcard domains.
 pub(super) const PORTS_SINCE: [u32; 3] = [0, 1, 4];

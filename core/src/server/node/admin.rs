@@ -34,7 +34,7 @@ impl Node {
                 self.send_to_queries(Input::Start(request, members));
             }
             Operation::Manage(command) if command.is_read() => self.manage(&request, true),
-            Operation::Manage(_) => self.turns.enqueue(self.clock.now(), request),
+            Operation::Manage(_) => self.write_lock.enqueue(self.clock.now(), request),
             Operation::Renew(name) => {
                 self.audit(&request, "renew", format!("certificate {name}"));
                 self.renew_certificate(request.id, name);

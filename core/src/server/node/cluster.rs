@@ -70,8 +70,8 @@ pub(super) enum Event {
     Entry(InstanceId, DirectoryEntry),
     /// An input for the node's records.
     Records(records::Input),
-    /// The response body for a request for the turn, unless the request failed.
-    Turn(records::TurnRequest, Option<Bytes>),
+    /// The response body for a request for the write lock, unless the request failed.
+    WriteLock(records::WriteLockRequest, Option<Bytes>),
     /// Another node's response body for the records that this request has written, if any.
     Pushed(RequestId, Option<Bytes>),
     /// Whether the node at this address has received a part of the usage.
@@ -254,7 +254,7 @@ impl Cluster {
             Purpose::Records(peer, _) => {
                 self.pulled.push(Event::Records(records::Input::Pulled(peer, body)));
             }
-            Purpose::Turn(request, _) => self.pulled.push(Event::Turn(request, body)),
+            Purpose::WriteLock(request, _) => self.pulled.push(Event::WriteLock(request, body)),
             Purpose::Push(id, _) => self.pulled.push(Event::Pushed(id, body)),
             Purpose::Handover(to, _) => self.pulled.push(Event::HandedOver(to, body.is_some())),
             Purpose::Part(query, node, _) => self.pulled.push(Event::Part(query, node, answer)),

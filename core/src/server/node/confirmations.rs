@@ -12,7 +12,7 @@ use crate::basics::time::Instant;
 use crate::cluster::records::{self, Push, Record};
 use crate::routing::{Peer, PeerHealth};
 use crate::server::admin::{Request, RequestId};
-use crate::server::management::{Error, Output, Reachability, TURNS_SINCE, ports};
+use crate::server::management::{Error, Output, Reachability, WRITE_LOCK_SINCE, ports};
 use crate::server::message::{Enforced, ToWorker};
 
 /// The changes that have been made, and whose responses wait.
@@ -128,7 +128,7 @@ impl Node {
     ) {
         let is_suspect = |peer: &Peer| peer.standing == PeerHealth::Suspect;
         // The advertisement of a node that has just joined can arrive after the node is ready.
-        let all_support = self.oldest_version().is_some_and(|it| it >= TURNS_SINCE);
+        let all_support = self.oldest_version().is_some_and(|it| it >= WRITE_LOCK_SINCE);
         let now = self.clock.now();
         let mut change = Pending { outcome, goal: None, pushes: 0, is_partial, due: request.due };
         if let (Some(cluster), Some(management)) = (&mut self.cluster, &self.management)

@@ -2,47 +2,48 @@
 
 use super::confirmations::Outcome;
 use super::peer_request::Purpose;
-use super::{Lifecycle, Node, turns};
+use super::{Lifecycle, Node, write_lock};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::Change;
 use crate::cluster::gossip::{self, METADATA_PROGRAM, Member, State};
-use crate::cluster::records::{Input, Kind, Page, Push, TurnRequest};
+use crate::cluster::records::{Input, Kind, Page, Push, WriteLockRequest};
 use crate::routing::Peers;
 use crate::server::admin::{Operation, Request, RequestId, Response};
 use crate::server::directory_entry::DirectoryEntry;
-use crate::server::management::{Action, Context, Management, PORTS_SINCE, TURNS_SINCE};
+use crate::server::management::{Action, Context, Management, PORTS_SINCE, WRITE_LOCK_SINCE};
 use crate::server::message::ToWorker;
 
 impl Node {
-    /// Asks for this node's turn, runs the changes that have waited for it, and grants turns.
-    pub(super) fn pump_turns(&mut self) {
-        if self.turns.is_idle() {
+    /// Asks for the write lock, runs the changes that have waited for it, and grants it to other
+    /// nodes.
+    pub(super) fn pump_write_lock(&mut self) {
+        if self.write_lock.is_idle() {
             return;
         }
         let gossip = self.gossip().filter(|_| self.records.shares_secrets());
         let others = gossip.into_iter().flat_map(gossip::Machine::members);
         let can_grant = |it: &Member| {
             matches!(it.state, State::Alive | State::Leaving)
-                && version(it).is_none_or(|it| it >= TURNS_SINCE)
+                && version(it).is_none_or(|it| it >= WRITE_LOCK_SINCE)
         };
         let members = others.map(|it| (it.boot, can_grant(it).then_some(it.addr))).collect();
-        while let Some(action) = self.turns.poll(self.clock.now(), &members) {
+        while let Some(action) = self.write_lock.poll(self.clock.now(), &members) {
             match action {
-                turns::Action::Ask(addr, mut request, due) => {
+                write_lock::Action::Ask(addr, mut request, due) => {
                     request.after = request.after.max(self.records.cursor(request.to));
                     if let Some(cluster) = &mut self.cluster {
-                        cluster.dial(Purpose::Turn(request, request.encode()), addr, due);
+                        cluster.dial(Purpose::WriteLock(request, request.encode()), addr, due);
                         self.actions.append(&mut cluster.actions);
                     }
                 }
-                turns::Action::Grant((worker, to), request) => {
+                write_lock::Action::Grant((worker, to), request) => {
                     let bytes = self.records.page(request.to, request.after, &Kind::is_object);
                     self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes });
                 }
-                turns::Action::Run { changes, is_granted } => {
+                write_lock::Action::Run { changes, is_granted } => {
                     for change in &changes {
                         self.manage(change, is_granted);
                     }
@@ -51,13 +52,18 @@ impl Node {
         }
     }
 
-    pub(super) fn on_turn_response(&mut self, request: TurnRequest, body: Option<Bytes>) {
+    pub(super) fn on_write_lock_response(
+        &mut self,
+        request: WriteLockRequest,
+        body: Option<Bytes>,
+    ) {
         let page = body.and_then(|it| Page::decode(&it).ok()).filter(|it| it.from == request.to);
-        self.turns.on_response(request, page.as_ref());
+        self.write_lock.on_response(request, page.as_ref());
         self.send_to_records(Input::Pushed(Push(page.map(|it| it.records).unwrap_or_default())));
     }
 
-    /// Runs a request. `is_granted` is false for a change whose turn a node has not granted.
+    /// Runs a request. `is_granted` is false for a change for which a node has not granted the
+    /// write lock.
     pub(super) fn manage(&mut self, request: &Arc<Request>, is_granted: bool) {
         let Operation::Manage(command) = &request.operation else { return };
         let misses_nodes = !is_granted || self.misses_nodes();

@@ -7,8 +7,8 @@
 //! 2. `pump` runs gossip, whose events change routes and records. `poll` calls it only while no
 //!    action is queued, so `tick` must call it too, after the parts that can advertise something.
 //! 3. `pump_management` follows both. It publishes the registry that `pump_records` has updated,
-//!    and only then can `confirm_changes` respond. `pump_turns` precedes both, because it runs the
-//!    changes. `pump_queries` follows each input of a query.
+//!    and only then can `confirm_changes` respond. `pump_write_lock` precedes both, because it runs
+//!    the changes. `pump_queries` follows each input of a query.
 //! 4. Routes and revocations are published last, once for any number of changes. Held calls return
 //!    to their workers after the routes that they have waited for.
 
@@ -40,9 +40,9 @@ mod shutdown;
 mod silent_tunnels;
 mod tenant_quotas;
 mod tenants;
-mod turns;
 mod upstreams;
 mod usage;
+mod write_lock;
 
 pub use cluster::Membership;
 
@@ -123,7 +123,7 @@ pub struct Node {
     records: records::Machine,
     history: Option<Box<History>>,
     revocations: Revocations,
-    turns: turns::Turns,
+    write_lock: write_lock::WriteLock,
     confirmations: confirmations::Confirmations,
     management: Option<Management>,
     /// The public ports on which each worker cannot listen.
@@ -184,7 +184,7 @@ impl Node {
             slow_request: config.slow_request,
             records: records::Machine::new(records),
             history: config.history.clone().map(history),
-            turns: turns::Turns::new(records.instance),
+            write_lock: write_lock::WriteLock::new(records.instance),
             confirmations: confirmations::Confirmations::new(workers),
             revocations: Revocations::new(config.token_ports.clone(), config.login.as_deref()),
             management: config.management.then(|| Management::new(config, seed)),
@@ -402,7 +402,7 @@ impl Node {
         match event {
             Event::Entry(node, entry) => self.handle_entry(node, entry),
             Event::Records(input) => self.send_to_records(input),
-            Event::Turn(request, body) => self.on_turn_response(request, body),
+            Event::WriteLock(request, body) => self.on_write_lock_response(request, body),
             Event::Pushed(request, body) => self.on_push_response(request, body),
             Event::HandedOver(to, success) => self.continue_handover(to, success),
             Event::Part(id, node, result) => {
@@ -532,7 +532,7 @@ impl Machine for Node {
             self.pump();
         }
         if !self.lifecycle.is_over() {
-            self.pump_turns();
+            self.pump_write_lock();
             self.pump_management();
             self.confirm_changes();
         }

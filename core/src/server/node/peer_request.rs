@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::CONSULT_MAX;
-use crate::cluster::records::TurnRequest;
+use crate::cluster::records::WriteLockRequest;
 use crate::interface::host::{Fault, Interest};
 use crate::interface::log_event::JoinError;
 use crate::protocols::head::{Fields, RequestHead};
@@ -39,8 +39,8 @@ pub(super) enum Purpose {
     Gossip(AskId, Bytes),
     /// A request for the records of this instance, with this body.
     Records(InstanceId, Bytes),
-    /// A request for the turn to change objects, and its encoding.
-    Turn(TurnRequest, Bytes),
+    /// A request for the write lock to change objects, and its encoding.
+    WriteLock(WriteLockRequest, Bytes),
     /// The records that a request to the management API has written.
     Push(RequestId, Bytes),
     /// The usage records that a stopping node sends to this address.
@@ -83,7 +83,7 @@ impl PeerRequest {
         let capacity = match &self.purpose {
             Purpose::Gossip(_, query)
             | Purpose::Records(_, query)
-            | Purpose::Turn(_, query)
+            | Purpose::WriteLock(_, query)
             | Purpose::Push(_, query)
             | Purpose::Handover(_, query) => {
                 fields.push(b"content-type", b"application/octet-stream");

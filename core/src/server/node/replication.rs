@@ -5,7 +5,7 @@ use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::cluster::history;
-use crate::cluster::records::{Action, Input, Kind, Push, Request, TurnRequest};
+use crate::cluster::records::{Action, Input, Kind, Push, Request, WriteLockRequest};
 use crate::interface::host;
 use crate::server::directory_entry::DirectoryEntry;
 use crate::server::message::{ToDriver, ToWorker};
@@ -18,10 +18,10 @@ impl Node {
             self.records.respond(&body)
         } else if Push::matches(&body) {
             return self.receive_push((worker, to), &body);
-        } else if let Ok(request) = TurnRequest::decode(&body)
+        } else if let Ok(request) = WriteLockRequest::decode(&body)
             && self.records.shares_secrets()
         {
-            return self.turns.on_request(now, (worker, to), request);
+            return self.write_lock.on_request(now, (worker, to), request);
         } else {
             let Some(cluster) = &mut self.cluster else { return };
             return cluster.handle_sync_request(now, (worker, to), body);

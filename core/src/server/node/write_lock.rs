@@ -2,20 +2,20 @@
 //! (`spec/objects.md`).
 //!
 //! This is the mutual exclusion of Ricart and Agrawala, with a timeout. A node asks all others for
-//! its *turn*, and each response carries the objects that the node may lack. A request thus runs
-//! only on the node that received it, and no role has to move when nodes join or leave.
+//! the *write lock*, and each response carries the objects that the node may lack. A request thus
+//! runs only on the node that received it, and no role has to move when nodes join or leave.
 
 use crate::basics::id::{ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::varint;
-use crate::cluster::records::{Page, TurnRequest};
+use crate::cluster::records::{Page, WriteLockRequest};
 use crate::server::admin::Request;
 
-/// The changes that wait for this node's turn, and the other nodes that wait for theirs.
+/// The changes that wait for the write lock on this node, and the other nodes' requests for it.
 #[derive(Debug)]
-pub(super) struct Turns {
+pub(super) struct WriteLock {
     me: InstanceId,
     /// The highest ticket that this node has taken or received, which is a Lamport clock.
     ticket: u64,
@@ -25,22 +25,22 @@ pub(super) struct Turns {
     cursors: SortedMap<InstanceId, u64>,
 }
 
-/// The other nodes that gossip lists. Those that can grant a turn have an address.
+/// The other nodes that gossip lists. Those that can grant the write lock have an address.
 pub(super) type Members = SortedMap<InstanceId, Option<SocketAddr>>;
 
-/// An output of [`Turns`].
+/// An output of [`WriteLock`].
 #[derive(Debug)]
 pub(super) enum Action {
-    /// Send this request, and report its result with [`Turns::on_response`] by the given time.
-    Ask(SocketAddr, TurnRequest, Instant),
+    /// Send this request, and report its result with [`WriteLock::on_response`] by the given time.
+    Ask(SocketAddr, WriteLockRequest, Instant),
     /// Respond to another node's request.
-    Grant((WorkerId, ConnId), TurnRequest),
-    /// Run the changes before the next call of [`Turns::poll`]. `is_granted` is false if a node has
-    /// not responded in time.
+    Grant((WorkerId, ConnId), WriteLockRequest),
+    /// Run the changes before the next call of [`WriteLock::poll`]. `is_granted` is false if a node
+    /// has not responded in time.
     Run { changes: Vec<Arc<Request>>, is_granted: bool },
 }
 
-/// One attempt to get the turn, for all changes that arrive before it ends.
+/// One attempt to get the write lock, for all changes that arrive before it ends.
 #[derive(Debug)]
 struct Round {
     ticket: u64,
@@ -60,11 +60,11 @@ enum Answer {
 #[derive(Debug)]
 struct Held {
     conn: (WorkerId, ConnId),
-    request: TurnRequest,
+    request: WriteLockRequest,
     due: Instant,
 }
 
-impl Turns {
+impl WriteLock {
     pub(super) const fn new(me: InstanceId) -> Self {
         Self { me, ticket: 0, round: None, held: Vec::new(), cursors: SortedMap::new() }
     }
@@ -83,7 +83,7 @@ impl Turns {
         &mut self,
         now: Instant,
         conn: (WorkerId, ConnId),
-        request: TurnRequest,
+        request: WriteLockRequest,
     ) {
         self.ticket = self.ticket.max(request.ticket);
         if self.held.len() < HELD_MAX {
@@ -92,7 +92,7 @@ impl Turns {
     }
 
     /// Handles the result of an [`Action::Ask`]. The caller merges the page's records.
-    pub(super) fn on_response(&mut self, request: TurnRequest, page: Option<&Page>) {
+    pub(super) fn on_response(&mut self, request: WriteLockRequest, page: Option<&Page>) {
         if let Some(page) = page {
             self.cursors.insert(request.to, page.through);
         }
@@ -128,7 +128,8 @@ impl Turns {
                 None if in_time => {
                     round.asked.insert(to, Answer::Awaited);
                     let after = self.cursors.get(&to).copied().unwrap_or(0);
-                    let request = TurnRequest { from: self.me, ticket: round.ticket, to, after };
+                    let request =
+                        WriteLockRequest { from: self.me, ticket: round.ticket, to, after };
                     return Some(Action::Ask(addr, request, round.due));
                 }
                 Some(Answer::Awaited) => is_over = false,
@@ -145,7 +146,8 @@ impl Turns {
     fn grant(&mut self, now: Instant, members: &Members) -> Option<Action> {
         self.held.retain(|it| it.due > now);
         let own = self.round.as_ref().map(|it| (it.ticket, self.me));
-        // This node would not ask a node that it does not know yet, so both could have the turn.
+        // This node would not ask a node that it does not know yet, so both could have the write
+        // lock.
         let is_due = |Held { request, .. }: &Held| {
             members.contains_key(&request.from)
                 && own.is_none_or(|own| (request.ticket, request.from) < own)
