@@ -88,7 +88,7 @@
 //!    more input ready.
 //! 4. Sleep until a socket is ready, a message arrives or the deadline passes.
 //!
-//! [`settle`] implements steps 1 to 3, so a driver only has to implement [`Turn`] and step 4.
+//! [`drive`] implements steps 1 to 3, so a driver only has to implement [`Driver`] and step 4.
 //! Handling all ready inputs before polling lets one write carry the output of many requests.
 //!
 //! ## Writing
@@ -132,7 +132,7 @@
 //!
 //! ```
 //! use bytes::Buf as _;
-//! use pico_core::{Instant, Machine, Outbox, Turn, settle};
+//! use pico_core::{Instant, Machine, Outbox, Driver, drive};
 //! use core::time::Duration;
 //!
 //! /// Echoes each line, and closes the connection after ten seconds without one.
@@ -196,7 +196,7 @@
 //!     closed: bool,
 //! }
 //!
-//! impl Turn<Echo> for Socket {
+//! impl Driver<Echo> for Socket {
 //!     /// Reports received data first, then writes from the outbox.
 //!     fn next(&mut self, echo: &Echo) -> Option<Input> {
 //!         if let Some(bytes) = self.incoming.take() {
@@ -220,11 +220,11 @@
 //! let (line, outbox) = (Vec::new(), Outbox::new());
 //! let mut echo = Echo { line, outbox, deadline: Some(start + IDLE), action: None };
 //! let mut socket = Socket { incoming: Some(b"hello\nwor"), written: Vec::new(), closed: false };
-//! let deadline = settle(&mut echo, start, &mut socket).unwrap();
+//! let deadline = drive(&mut echo, start, &mut socket).unwrap();
 //! assert_eq!(socket.written, b"hello\n");
 //!
-//! // No more data arrives. At the deadline, `settle` ticks the machine, which times out.
-//! settle(&mut echo, deadline, &mut socket);
+//! // No more data arrives. At the deadline, `drive` ticks the machine, which times out.
+//! drive(&mut echo, deadline, &mut socket);
 //! assert!(socket.closed);
 //! ```
 //!
@@ -350,7 +350,7 @@ pub use protocols::{head, http1, http2, rpc, tunnel, ws};
 #[doc(hidden)]
 pub use compat::prefetch;
 pub use limits::Limits;
-pub use machine::{Machine, Turn, settle};
+pub use machine::{Driver, Machine, drive};
 pub use outbox::Outbox;
 pub use reason::Reason;
 pub use seed::{Rng, Seed};
@@ -359,4 +359,4 @@ pub use timers::{TimerQueue, Timers};
 pub use unix_time::UnixTime;
 
 #[doc(hidden)]
-pub use compat::aliases::{Agenda, Dice, Wall, note, wall};
+pub use compat::aliases::{Agenda, Dice, Turn, Wall, note, settle, wall};

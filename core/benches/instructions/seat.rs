@@ -3,7 +3,7 @@
 use bytes::BytesMut;
 use pico_core::host::{Action, Host, Input};
 use pico_core::id::ConnId;
-use pico_core::{Instant, Turn, settle};
+use pico_core::{Instant, drive};
 use std::collections::VecDeque;
 use std::net::SocketAddr;
 
@@ -47,13 +47,13 @@ impl<H: Host> Driver<H> {
     pub(crate) fn turn(&mut self, now: Instant) -> bool {
         let waits = !self.queues.events.is_empty() || !self.queues.received.is_empty();
         if waits {
-            settle(&mut self.host, now, &mut self.queues);
+            drive(&mut self.host, now, &mut self.queues);
         }
         waits
     }
 }
 
-impl<H: Host> Turn<H> for Queues<H::Letter> {
+impl<H: Host> pico_core::Driver<H> for Queues<H::Letter> {
     fn next(&mut self, host: &H) -> Option<Input<H::Letter>> {
         if let Some(event) = self.events.pop_front() {
             return Some(event);

@@ -20,7 +20,7 @@ mod compat;
 #[cfg(feature = "cli")]
 pub use cli::main;
 #[doc(hidden)]
-pub use compat::aliases::{Notes, Post, Wires};
+pub use compat::aliases::{Notes, Post, Wires, Wiring};
 #[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use compat::paths::bench;
@@ -28,7 +28,7 @@ pub use compat::paths::bench;
 pub use compat::paths::{admin, auth, balancer, command, tls, wire};
 #[doc(inline)]
 pub use pico_io::{
-    driver::{Driver, LogSink, Wiring, mail::Mailboxes},
+    driver::{Driver, DriverConfig, LogSink, mail::Mailboxes},
     sys::{clock::Clock, platform::Platform},
     transport::stream::TransportFactory,
 };
@@ -54,9 +54,9 @@ pub mod config {
 /// its socket once.
 pub mod driver {
     #[doc(hidden)]
-    pub use crate::compat::aliases::Notes;
+    pub use crate::compat::aliases::{Notes, Wiring};
     #[doc(inline)]
-    pub use pico_io::driver::{Driver, LogSink, Wiring};
+    pub use pico_io::driver::{Driver, DriverConfig, LogSink};
 }
 
 /// Binding ports.
@@ -92,8 +92,10 @@ pub mod run {
 
     /// Runs an agent's workers.
     pub mod agent {
+        #[doc(hidden)]
+        pub use crate::compat::aliases::Ended;
         #[doc(inline)]
-        pub use pico_io::run::agent::{Ended, Plan};
+        pub use pico_io::run::agent::{ExitReason, Plan};
     }
 
     /// Binds a node's ports and runs its state machines.

@@ -373,7 +373,7 @@ impl Io {
     pub(super) fn feed(&mut self, conn: ConnId, state: &mut dyn Connection, event: Event) {
         state.feed(self.now(), event);
         if let Some(socket) = self.sockets.get_mut(conn) {
-            socket.interest.tell(conn, state.outbox(), state.read_capacity(), &mut self.actions);
+            socket.interest.update(conn, state.outbox(), state.read_capacity(), &mut self.actions);
         }
         self.mark(conn);
     }
@@ -391,7 +391,7 @@ impl Io {
     /// the connection's next deadline. Does nothing if the connection has been closed.
     pub(super) fn settle(&mut self, conn: ConnId, state: Option<&impl Connection>) {
         let Some((socket, state)) = self.sockets.get_mut(conn).zip(state) else { return };
-        socket.interest.tell(conn, state.outbox(), state.read_capacity(), &mut self.actions);
+        socket.interest.update(conn, state.outbox(), state.read_capacity(), &mut self.actions);
         let deadline = state.deadline();
         if deadline.is_some_and(|at| socket.wanted.is_none_or(|wanted| at < wanted)) {
             socket.wanted = deadline;

@@ -3,6 +3,9 @@
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
+#[doc(hidden)]
+pub use crate::compat::aliases::{Turn, settle};
+
 /// A sans-IO state machine: it consumes timestamped inputs and produces actions.
 ///
 /// Every implementation follows three rules:
@@ -53,8 +56,7 @@ pub(crate) fn next_action<A>(actions: &mut VecDeque<A>, idle: bool) -> Option<A>
 /// Both methods receive the machine so that the driver can query how much to read
 /// ([`Host::read_capacity`](crate::host::Host::read_capacity)) and what to write
 /// ([`Host::outbox`](crate::host::Host::outbox)).
-#[doc(alias = "Driver")]
-pub trait Turn<M: Machine> {
+pub trait Driver<M: Machine> {
     /// Returns the next input, or `None` if no more input is ready.
     fn next(&mut self, machine: &M) -> Option<M::Input>;
 
@@ -69,22 +71,21 @@ pub trait Turn<M: Machine> {
 /// their output is batched into one write.
 ///
 /// The runtimes, the simulator and the fuzz targets all call this function. They differ only in
-/// their [`Turn`].
-#[doc(alias = "drive", alias = "event_loop")]
-pub fn settle<M: Machine>(
+/// their [`Driver`].
+pub fn drive<M: Machine>(
     machine: &mut M,
     now: Instant,
-    turn: &mut impl Turn<M>,
+    driver: &mut impl Driver<M>,
 ) -> Option<Instant> {
     machine.tick(now);
     loop {
         let mut moved = false;
-        while let Some(input) = turn.next(machine) {
+        while let Some(input) = driver.next(machine) {
             machine.handle(now, input);
             moved = true;
         }
         while let Some(action) = machine.poll() {
-            turn.act(machine, action);
+            driver.act(machine, action);
             // An action can make more input ready (a write produces `Sent`), so loop again.
             moved = true;
         }

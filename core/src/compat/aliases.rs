@@ -2,6 +2,8 @@
 
 pub use crate::access::auth::TokenName as RevokedName;
 pub use crate::basics::id::InstanceId as Boot;
+pub use crate::basics::machine::Driver as Turn;
+pub use crate::basics::machine::drive as settle;
 pub use crate::basics::seed::Rng as Dice;
 pub use crate::basics::timers::TimerQueue as Agenda;
 pub use crate::basics::unix_time as wall;

@@ -1,16 +1,34 @@
 //! The former names of renamed methods.
 
 use crate::access::auth::Revoked;
+use crate::basics::id::ConnId;
+use crate::basics::outbox::Outbox;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
 use crate::basics::timers::TimerQueue;
+use crate::interface::host::{Action, Interest};
 use crate::protocols::tunnel::ClientHandshake;
+use alloc::collections::VecDeque;
 
 impl ClientHandshake {
     #[doc(hidden)]
     #[deprecated(note = "renamed to `read_capacity`")]
     pub fn room(&self) -> usize {
         self.read_capacity()
+    }
+}
+
+impl Interest {
+    #[doc(hidden)]
+    #[deprecated(note = "renamed to `update`")]
+    pub fn tell<L>(
+        &mut self,
+        conn: ConnId,
+        outbox: Option<&Outbox>,
+        capacity: usize,
+        actions: &mut VecDeque<Action<L>>,
+    ) {
+        self.update(conn, outbox, capacity, actions);
     }
 }
 

@@ -348,7 +348,7 @@ pub enum Action<L> {
 
 /// Tracks whether the driver has been asked to write to, or resume reading from, one connection.
 ///
-/// A host keeps one `Interest` per connection and calls [`tell`](Self::tell) whenever the
+/// A host keeps one `Interest` per connection and calls [`update`](Self::update) whenever the
 /// connection's state may have changed, so that each change is reported exactly once.
 #[derive(Clone, Copy, Default, Debug)]
 pub struct Interest {
@@ -362,7 +362,7 @@ pub struct Interest {
 impl Interest {
     /// Queues [`Action::Write`] if the outbox of `conn` has become non-empty, and [`Action::Read`]
     /// if its read `capacity` has become nonzero.
-    pub fn tell<L>(
+    pub fn update<L>(
         &mut self,
         conn: ConnId,
         outbox: Option<&Outbox>,

@@ -172,7 +172,7 @@ impl Peer {
         self.consulted_bytes += wire_bytes(u64::from(len));
         sync.outbox.put(&len.to_be_bytes());
         sync.outbox.put(bytes);
-        sync.interest.tell(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
+        sync.interest.update(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
     }
 
     fn received(&mut self, now: Instant, conn: ConnId, bytes: &BytesMut) {
@@ -242,14 +242,14 @@ impl Machine for Peer {
             host::Input::Connected { conn, .. } => {
                 if let Some(sync) = self.conns.get_mut(conn) {
                     sync.interest = host::Interest::default();
-                    sync.interest.tell(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
+                    sync.interest.update(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
                 }
             }
             host::Input::Received { conn, bytes } => self.received(now, conn, &bytes),
             host::Input::Sent { conn, count } => {
                 if let Some(sync) = self.conns.get_mut(conn) {
                     sync.outbox.advance(count);
-                    sync.interest.tell(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
+                    sync.interest.update(conn, Some(&sync.outbox), CAPACITY, &mut self.actions);
                 }
             }
             host::Input::Unreachable { conn, .. } | host::Input::Lost { conn, .. } => {

@@ -14,7 +14,7 @@ use core::fmt::Debug;
 use core::net::SocketAddr;
 use pico_core::host::{Address, Fault, Host, Input, Notice, Port};
 use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side};
-use pico_core::{Instant, Outbox, UnixTime, settle};
+use pico_core::{Instant, Outbox, UnixTime, drive};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler::{BURST, Scheduler, Slot};
 use pico_io::transport::stream::{Channel, Origin, PendingHandshakes, TransportFactory};
@@ -270,7 +270,7 @@ where
         let clock = sockets.clock;
         let mut turn = DriverTurn::new(now, sockets, out);
         turn.drop_late_handshakes();
-        let deadline = settle(&mut self.host, clock.local(now), &mut turn);
+        let deadline = drive(&mut self.host, clock.local(now), &mut turn);
         let (spent, inputs, bytes) = (turn.is_spent(), turn.inputs, turn.bytes);
         let events = std::iter::from_fn(|| self.host.poll_event());
         out.host_events.extend(events.map(|event| (now, self.sockets.id, event)));

@@ -2,7 +2,7 @@
 //!
 //! A [`World`] contains state machines, the [`Net`] between them, and one event queue ordered by
 //! time and sequence number. A state machine is any [`pico_core::host::Host`], driven by
-//! [`pico_core::settle`] exactly as in a real driver. One such call is a *turn*. Each process has a
+//! [`pico_core::drive`] exactly as in a real driver. One such call is a *turn*. Each process has a
 //! drifting clock, and its turns consume simulated CPU time.
 //!
 //! All randomness derives from one seed, forked by name, and the [`Case`](crate::case::Case) lists

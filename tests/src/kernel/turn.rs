@@ -16,7 +16,7 @@ use core::time::Duration;
 use pico_core::host::{self, Action, Address, DATAGRAM_MAX, Fault, Host, Input};
 use pico_core::id::{AskId, ConnId};
 use pico_core::log_event::HandshakeError;
-use pico_core::{Instant, Outbox, Turn};
+use pico_core::{Driver, Instant, Outbox};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler;
 use pico_io::driver::sockets::scheduler::Slot;
@@ -64,7 +64,7 @@ impl<'a, L> DriverTurn<'a, L> {
     }
 }
 
-impl<H: Host> Turn<H> for DriverTurn<'_, H::Letter>
+impl<H: Host> Driver<H> for DriverTurn<'_, H::Letter>
 where
     H::Letter: Debug + 'static,
 {

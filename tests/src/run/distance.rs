@@ -166,7 +166,7 @@ impl End {
         while self.sends && outbox.len() < AHEAD {
             outbox.push(BytesMut::zeroed(PIECE));
         }
-        interest.tell(conn, Some(outbox), CAPACITY, &mut self.actions);
+        interest.update(conn, Some(outbox), CAPACITY, &mut self.actions);
     }
 }
 

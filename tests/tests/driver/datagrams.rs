@@ -5,7 +5,7 @@ use pico_core::host::{Action, Address, DATAGRAM_MAX, Host, Input};
 use pico_core::id::{ConnId, WorkerId};
 use pico_core::{Instant, Machine, Outbox};
 use pico_io::transport::stream::TransportFactory;
-use pico_shell::{Clock, Driver, Mailboxes, Platform, Wiring, listen};
+use pico_shell::{Clock, Driver, DriverConfig, Mailboxes, Platform, listen};
 use std::collections::VecDeque;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
@@ -147,7 +147,7 @@ fn start<P: Platform>(before: &[u8]) -> (Running, UdpSocket, Receiver<usize>) {
     }
     let (turns, seen) = channel();
     let mailboxes = Mailboxes::new(1);
-    let wiring = Wiring {
+    let driver_config = DriverConfig {
         clock: Clock::start(),
         post: mailboxes.clone(),
         me: ME,
@@ -158,7 +158,7 @@ fn start<P: Platform>(before: &[u8]) -> (Running, UdpSocket, Receiver<usize>) {
     };
     let thread = std::thread::spawn(move || {
         let host = Echo { actions: VecDeque::new(), count: 0, turns };
-        P::block_on(async { Driver::<P, Echo>::new(host, wiring).unwrap().await }).unwrap();
+        P::block_on(async { Driver::<P, Echo>::new(host, driver_config).unwrap().await }).unwrap();
     });
     (Running { address, mailboxes, thread: Some(thread) }, peer, seen)
 }

@@ -390,12 +390,12 @@ fn refilled_outbox_triggers_another_write() {
     let conn = ConnIds::new(Side::Accepted).issue();
     let (mut told, mut actions, mut outbox) = (Interest::default(), VecDeque::new(), Outbox::new());
     outbox.put(b"first");
-    told.tell::<()>(conn, Some(&outbox), 1, &mut actions);
-    told.tell(conn, Some(&outbox), 1, &mut actions);
+    told.update::<()>(conn, Some(&outbox), 1, &mut actions);
+    told.update(conn, Some(&outbox), 1, &mut actions);
     assert_eq!(actions.len(), 1, "expected one write action");
     // The socket accepts everything, and more data is queued before the next call to `tell`.
     outbox.advance(5);
     outbox.put(b"second");
-    told.tell(conn, Some(&outbox), 1, &mut actions);
+    told.update(conn, Some(&outbox), 1, &mut actions);
     assert!(matches!(actions.make_contiguous(), [Action::Write(_), Action::Write(_)]));
 }

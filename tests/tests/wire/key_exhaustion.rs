@@ -13,7 +13,7 @@ use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Limits, Seed};
 use pico_io::transport::stream::{DialProfile, TransportFactory};
 use pico_shell::tls::{Profile, TlsPort};
-use pico_shell::{Clock, Driver, LogSink, Mailboxes, Platform, Wiring, listen};
+use pico_shell::{Clock, Driver, DriverConfig, LogSink, Mailboxes, Platform, listen};
 use pico_sim::e2e::{Client, Head, PATIENCE, Service};
 use rustls::crypto::CryptoProvider;
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -202,7 +202,7 @@ where
     H::Letter: Send,
 {
     let (mailboxes, log_sink) = (mailboxes.clone(), Arc::clone(log_sink));
-    let wiring = Wiring {
+    let driver_config = DriverConfig {
         clock,
         post: mailboxes,
         me,
@@ -212,7 +212,7 @@ where
         notes: log_sink,
     };
     spawn(move || {
-        P::block_on(async { Driver::<P, _>::new(machine, wiring).unwrap().await }).unwrap();
+        P::block_on(async { Driver::<P, _>::new(machine, driver_config).unwrap().await }).unwrap();
     })
 }
 

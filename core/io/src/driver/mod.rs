@@ -37,7 +37,7 @@ use datagrams::Datagrams;
 use mail::Mailboxes;
 use pico_core::host::{Address, Host, Port};
 use pico_core::log_event::LogEvent;
-use pico_core::{Instant, settle};
+use pico_core::{Instant, drive};
 use ready::{SourceWaker, Token};
 use sockets::Sockets;
 use std::future::Future;
@@ -48,8 +48,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 /// The driver configuration: the clock, mailboxes, sockets and transports of one state machine.
-#[doc(alias = "DriverConfig")]
-pub struct Wiring<L> {
+pub struct DriverConfig<L> {
     /// The clock shared by all state machines of the process.
     pub clock: Clock,
     /// The mailboxes of all state machines of the process.
@@ -69,7 +68,7 @@ pub struct Wiring<L> {
 /// An event handler: the callback that receives a state machine's events, for example to log them.
 pub type LogSink = Arc<dyn Fn(LogEvent) + Send + Sync>;
 
-impl<L> Wiring<L> {
+impl<L> DriverConfig<L> {
     /// Creates a configuration without listeners or encryption that discards all events.
     #[doc(hidden)]
     pub fn plain(clock: Clock, mailboxes: &Mailboxes<L>, me: Address) -> Self {
@@ -107,8 +106,8 @@ pub(crate) struct DeadlineTimer<P: Platform> {
 impl<P: Platform, H: Host> Driver<P, H> {
     /// Creates a driver for `host`. Call this inside [`Platform::block_on`], on the thread that
     /// will poll the driver.
-    pub fn new(host: H, wiring: Wiring<H::Letter>) -> io::Result<Self> {
-        let Wiring {
+    pub fn new(host: H, driver_config: DriverConfig<H::Letter>) -> io::Result<Self> {
+        let DriverConfig {
             clock,
             post: mailboxes,
             me,
@@ -116,7 +115,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
             datagrams,
             wires: transports,
             notes: log_sink,
-        } = wiring;
+        } = driver_config;
         let ready = match mailboxes.mailbox(me) {
             Some(mailbox) => Arc::clone(&mailbox.ready),
             None => {
@@ -169,7 +168,7 @@ impl<P: Platform, H: Host> Driver<P, H> {
         }
         let now = self.clock.now();
         self.sockets.begin(now, &self.host);
-        let deadline = settle(&mut self.host, now, &mut self.sockets);
+        let deadline = drive(&mut self.host, now, &mut self.sockets);
         while let Some(event) = self.host.poll_event() {
             self.sockets.messages.mailboxes.report(event);
         }

@@ -2,7 +2,7 @@
 
 use super::mail::Mailboxes;
 use super::ready::ChildWaker;
-use super::{Driver, Wiring};
+use super::{Driver, DriverConfig};
 use crate::log;
 use crate::sys::clock::Clock;
 use crate::sys::platform::{Platform, Signals as _};
@@ -42,7 +42,7 @@ impl<T: Send + 'static> Threads<T> {
     pub fn spawn<P: Platform, H: Host + 'static>(
         &mut self,
         name: &str,
-        wiring: Wiring<H::Letter>,
+        driver_config: DriverConfig<H::Letter>,
         make: impl FnOnce() -> H + Send + 'static,
         end: fn(&H) -> T,
     ) -> io::Result<()>
@@ -52,7 +52,7 @@ impl<T: Send + 'static> Threads<T> {
         let (begun, begins) = channel();
         let running = Arc::clone(&self.running);
         let run = async move || {
-            let mut driver = Driver::<P, H>::new(make(), wiring)?;
+            let mut driver = Driver::<P, H>::new(make(), driver_config)?;
             // Sending fails only if the spawning thread is gone.
             let _ = begun.send(());
             (&mut driver).await;
@@ -116,8 +116,9 @@ impl<L: Send + 'static> MachineThread<L> {
     ) -> io::Result<Self> {
         let (clock, mailboxes, mut threads) =
             (Clock::start(), Mailboxes::new(1), Threads::default());
-        let wiring = Wiring { ports, wires: transports, ..Wiring::plain(clock, &mailboxes, ME) };
-        threads.spawn::<P, _>(name, wiring, move || make(clock.now()), |_| ())?;
+        let driver_config =
+            DriverConfig { ports, wires: transports, ..DriverConfig::plain(clock, &mailboxes, ME) };
+        threads.spawn::<P, _>(name, driver_config, move || make(clock.now()), |_| ())?;
         Ok(Self { mailboxes, threads })
     }
 

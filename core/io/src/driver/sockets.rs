@@ -37,7 +37,7 @@ use pico_core::id::{ConnId, ConnIds, ConnMap, Side};
 use pico_core::internal::agent::InProcess;
 use pico_core::internal::server::Protocol;
 use pico_core::log_event::{HandshakeError, LogEvent};
-use pico_core::{Instant, Outbox, Turn, UnixTime};
+use pico_core::{Driver, Instant, Outbox, UnixTime};
 use public_ports::PublicPorts;
 use scheduler::{BURST, Io, Scheduler, Slot};
 use std::net::SocketAddr;
@@ -463,7 +463,7 @@ impl<P: Platform, H: Host> Io<H> for Sockets<P, H::Letter> {
     }
 }
 
-impl<P: Platform, H: Host> Turn<H> for Sockets<P, H::Letter> {
+impl<P: Platform, H: Host> Driver<H> for Sockets<P, H::Letter> {
     fn next(&mut self, host: &H) -> Option<Input<H::Letter>> {
         scheduler::next_input(self, host)
     }

@@ -3,7 +3,7 @@
 use crate::config::{FORWARD_KEYS, Forward, Refusal};
 use crate::driver::in_process::DriverEnd;
 use crate::driver::mail::Mailboxes;
-use crate::driver::{Driver, Wiring, process};
+use crate::driver::{Driver, DriverConfig, process};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::transport::stream::TransportFactory;
@@ -65,7 +65,11 @@ pub fn forwarder<P: Platform>(
     let me = Address::Worker(WorkerId(me));
     Driver::new(
         machine,
-        Wiring { ports, wires: transports, ..Wiring::plain(Clock::start(), mailboxes, me) },
+        DriverConfig {
+            ports,
+            wires: transports,
+            ..DriverConfig::plain(Clock::start(), mailboxes, me)
+        },
     )
 }
 

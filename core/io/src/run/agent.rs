@@ -9,7 +9,7 @@ use super::{Failure, agent_admin, dispatch, token_file, users_file};
 use crate::config::{Agent, Refusal};
 use crate::driver::mail::Mailboxes;
 use crate::driver::process::{self, Threads};
-use crate::driver::{Driver, LogSink, Wiring, udp};
+use crate::driver::{Driver, DriverConfig, LogSink, udp};
 use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::transport::stream::TransportFactory;
@@ -39,8 +39,7 @@ pub struct Plan {
 
 /// The reason why an agent stopped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(alias = "ExitReason")]
-pub enum Ended {
+pub enum ExitReason {
     /// The agent shut down gracefully on request.
     Drained,
     /// The server permanently refused every endpoint.
@@ -115,7 +114,7 @@ impl Plan {
     ///
     /// If `signals` is set, the first shutdown signal drains the agent and the second exits the
     /// process.
-    pub fn run<P: Platform>(self, signals: bool) -> Result<Ended, Failure> {
+    pub fn run<P: Platform>(self, signals: bool) -> Result<ExitReason, Failure> {
         self.run_with_hook::<P>(signals, || ())
     }
 
@@ -125,7 +124,7 @@ impl Plan {
         mut self,
         signals: bool,
         on_signals_installed: impl FnOnce(),
-    ) -> Result<Ended, Failure> {
+    ) -> Result<ExitReason, Failure> {
         self.require_udp_support::<P>()?;
         let drain = signals.then(|| self.drain());
         let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
@@ -138,17 +137,17 @@ impl Plan {
         // The workers have their own copies of the settings. Free the original, which is large if
         // there are many endpoints.
         drop(self);
-        let Some((machine, wiring)) = workers.next() else { return Ok(Ended::Drained) };
+        let Some((machine, driver_config)) = workers.next() else { return Ok(ExitReason::Drained) };
         let mut threads = Threads::default();
-        for (number, (machine, wiring)) in (1..).zip(workers) {
+        for (number, (machine, driver_config)) in (1..).zip(workers) {
             let name = format!("pico-worker-{number}");
-            threads.spawn::<P, _>(&name, wiring, move || machine, Machine::failed)?;
+            threads.spawn::<P, _>(&name, driver_config, move || machine, Machine::failed)?;
         }
         let refused = Cell::new(false);
         P::block_on(async {
             let signals = drain.is_some().then(P::signals).transpose()?;
             on_signals_installed();
-            let (mut driver, refused) = (Driver::<P, _>::new(machine, wiring)?, &refused);
+            let (mut driver, refused) = (Driver::<P, _>::new(machine, driver_config)?, &refused);
             let first = async move {
                 (&mut driver).await;
                 refused.set(driver.host().failed());
@@ -161,7 +160,7 @@ impl Plan {
         })
         .flatten()?;
         let all = threads.join()?.into_iter().all(|refused| refused) && refused.get();
-        Ok(if all { Ended::Refused } else { Ended::Drained })
+        Ok(if all { ExitReason::Refused } else { ExitReason::Drained })
     }
 
     /// Starts an agent with one worker, and returns the future that runs it. Call this inside
@@ -169,8 +168,8 @@ impl Plan {
     pub(crate) fn start<P: Platform>(self) -> Result<impl Future<Output = ()>, Failure> {
         let users = users_file::watch(&self.agent.users, self.mailboxes.clone())?;
         let mailboxes = self.mailboxes.clone().with_services(&self.agent.in_process.dialers);
-        let (machine, wiring) = self.workers(mailboxes)?.swap_remove(0);
-        let driver = Driver::<P, _>::new(machine, wiring)?;
+        let (machine, driver_config) = self.workers(mailboxes)?.swap_remove(0);
+        let driver = Driver::<P, _>::new(machine, driver_config)?;
         let exposed = Exposed::new(&self.agent, self.clock);
         Ok(async move {
             driver.await;
@@ -231,7 +230,7 @@ impl Plan {
     fn workers(
         &self,
         mailboxes: Mailboxes<Message>,
-    ) -> Result<Vec<(Machine, Wiring<Message>)>, Refusal> {
+    ) -> Result<Vec<(Machine, DriverConfig<Message>)>, Refusal> {
         let mut shared = self.agent.options();
         shared.instance =
             self.agent.instance.or(Some(self.seed.fork("instance").into_rng().next_u64()));
@@ -260,10 +259,10 @@ impl Plan {
             let transports = self.transports.clone();
             Ok((
                 machine,
-                Wiring {
+                DriverConfig {
                     wires: transports,
                     notes: log_sink,
-                    ..Wiring::plain(self.clock, &mailboxes, me)
+                    ..DriverConfig::plain(self.clock, &mailboxes, me)
                 },
             ))
         };

@@ -3,7 +3,7 @@
 use super::server::bind;
 use crate::admin::metrics;
 use crate::config::{AdminAddress, Refusal};
-use crate::driver::Wiring;
+use crate::driver::DriverConfig;
 use crate::driver::mail::Mailboxes;
 use crate::driver::process::Threads;
 use crate::log;
@@ -54,9 +54,10 @@ impl Bound {
         let render = metrics::agent::write;
         let options = AdminOptions { workers, hosts: self.hosts, about, render };
         let ports = vec![(Port::Admin, self.listener)];
-        let wiring = Wiring { ports, ..Wiring::plain(clock, mailboxes, Address::Node) };
+        let driver_config =
+            DriverConfig { ports, ..DriverConfig::plain(clock, mailboxes, Address::Node) };
         let mut threads = Threads::default();
-        threads.spawn::<P, _>("pico-admin", wiring, || AdminPort::new(options), |_| ())?;
+        threads.spawn::<P, _>("pico-admin", driver_config, || AdminPort::new(options), |_| ())?;
         Ok(Running { mailboxes: mailboxes.clone(), address: Address::Node, threads })
     }
 }

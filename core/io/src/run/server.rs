@@ -8,7 +8,7 @@ use crate::config::{Acme, FixedPort, Refusal, Server, Warning};
 use crate::driver::mail::{Mailboxes, mailbox_index};
 use crate::driver::process::{self, Threads};
 use crate::driver::udp::{self, UdpPort};
-use crate::driver::{Driver, LogSink, Wiring};
+use crate::driver::{Driver, DriverConfig, LogSink};
 use crate::state::{RevocationsFile, StateDir, Writer};
 use crate::sys::clock::Clock;
 #[cfg(unix)]
@@ -274,7 +274,7 @@ impl Plan {
         let first = workers.remove(0);
         let datagrams = Some(self.gossip.1.try_clone()?);
         let node =
-            (node, Wiring { datagrams, ..self.wiring(&config, &dispatcher, Address::Node)? });
+            (node, DriverConfig { datagrams, ..self.wiring(&config, &dispatcher, Address::Node)? });
         let verifier = self.verifier::<P>()?;
         let files = Arc::clone(&config.certificate_files);
         drop(config);
@@ -299,9 +299,9 @@ impl Plan {
             // Install the signal handlers before any worker starts, so that even an early signal
             // drains gracefully.
             let signals = drain.is_some().then(P::signals).transpose()?;
-            for (id, (worker, wiring)) in (1..).zip(workers) {
+            for (id, (worker, driver_config)) in (1..).zip(workers) {
                 let name = format!("pico-worker-{id}");
-                threads.spawn::<P, _>(&name, wiring, move || worker, |_| ())?;
+                threads.spawn::<P, _>(&name, driver_config, move || worker, |_| ())?;
             }
             let node = Box::pin(Driver::<P, _>::new(node.0, node.1)?);
             let first = Box::pin(Driver::<P, _>::new(first.0, first.1)?);
@@ -353,9 +353,9 @@ impl Plan {
         if !ports.is_empty() || self.server.login.is_some() {
             let (clock, workers, fetch) =
                 (self.clock, self.server.workers, fetcher::<P>(self.mailboxes.clone()));
-            let wiring = Wiring::plain(clock, &self.mailboxes, Address::Verifier);
+            let driver_config = DriverConfig::plain(clock, &self.mailboxes, Address::Verifier);
             let make = move || Verifier::new(clock.now(), ports, workers, fetch);
-            threads.spawn::<P, _>("pico-tokens", wiring, make, |_| ())?;
+            threads.spawn::<P, _>("pico-tokens", driver_config, make, |_| ())?;
         }
         Ok(threads)
     }
@@ -367,7 +367,7 @@ impl Plan {
         config: &NodeConfig,
         mailboxes: &Mailboxes<Message>,
         me: Address,
-    ) -> io::Result<Wiring<Message>> {
+    ) -> io::Result<DriverConfig<Message>> {
         let mut ports = Vec::new();
         if let Address::Worker(worker) = me {
             // Fixed ports count as listeners of the proxy port, and so share its limits and drain.
@@ -393,11 +393,11 @@ impl Plan {
         let passthrough = Arc::clone(&self.passthrough);
         let transports = prefaces::install(transports, config, *proxy_protocol, fixed, passthrough);
         let log_sink = Arc::clone(&self.log_sink);
-        Ok(Wiring {
+        Ok(DriverConfig {
             ports,
             wires: transports,
             notes: log_sink,
-            ..Wiring::plain(self.clock, mailboxes, me)
+            ..DriverConfig::plain(self.clock, mailboxes, me)
         })
     }
 }

@@ -16,7 +16,7 @@ use pico_io::driver::{LogSink, process};
 use pico_io::log::{self, AccessFile, Level, Part};
 use pico_io::parse::address::format_host_port;
 use pico_io::run::Failure;
-use pico_io::run::agent::{Ended, Plan};
+use pico_io::run::agent::{ExitReason, Plan};
 use pico_io::sys::platform::Platform;
 use pico_io::transport::proxy::ProxyChoice;
 use std::io;
@@ -104,8 +104,8 @@ pub(super) fn run<P: Platform>(
     let ended = plan.run_with_hook::<P>(true, || pause.listen_for_keys());
     report::write();
     match ended? {
-        Ended::Drained => Ok(()),
-        Ended::Refused => {
+        ExitReason::Drained => Ok(()),
+        ExitReason::Refused => {
             let why =
                 "the server permanently refused every endpoint; see the reason reported above";
             Err(Failure::Runtime(io::Error::other(why)))

@@ -19,7 +19,7 @@ use pico_core::agent::ListenerOptions;
 use pico_core::host::Port;
 use pico_core::internal::host::Recipient;
 use pico_io::config::{Agent, Refusal};
-use pico_io::driver::Wiring;
+use pico_io::driver::DriverConfig;
 use pico_io::driver::process::Threads;
 use pico_io::log;
 use pico_io::run::agent::Plan;
@@ -86,9 +86,15 @@ impl Bound {
         let (mailboxes, options) = (plan.mailboxes(), self.options);
         let ports = vec![(Port::Admin, self.listener)];
         let address = Recipient::Inspector.address();
-        let wiring = Wiring { ports, ..Wiring::plain(plan.clock(), &mailboxes, address) };
+        let driver_config =
+            DriverConfig { ports, ..DriverConfig::plain(plan.clock(), &mailboxes, address) };
         let mut threads = Threads::default();
-        threads.spawn::<P, _>("pico-inspector", wiring, move || Server::new(options), |_| ())?;
+        threads.spawn::<P, _>(
+            "pico-inspector",
+            driver_config,
+            move || Server::new(options),
+            |_| (),
+        )?;
         Ok(Running { mailboxes, address, threads })
     }
 }

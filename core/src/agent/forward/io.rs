@@ -78,7 +78,7 @@ impl Io {
     /// Asks the driver to write to or resume reading from `conn`, as needed.
     pub(super) fn update(&mut self, conn: ConnId, outbox: &Outbox, capacity: usize) {
         if let Some(socket) = self.sockets.get_mut(conn) {
-            socket.interest.tell(conn, Some(outbox), capacity, &mut self.actions);
+            socket.interest.update(conn, Some(outbox), capacity, &mut self.actions);
         }
     }
 

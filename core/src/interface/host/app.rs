@@ -163,7 +163,7 @@ pub trait App: Sized {
         let Some(Held { machine, interest: Some(interest), .. }) = conns.get_mut(conn) else {
             return;
         };
-        interest.tell(conn, Some(machine.outbox()), capacity, actions);
+        interest.update(conn, Some(machine.outbox()), capacity, actions);
         timer_queue.schedule(conn, machine.deadline());
     }
 

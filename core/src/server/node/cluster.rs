@@ -412,7 +412,7 @@ impl Cluster {
                 match request.pump(now) {
                     Progress::On => {
                         let mut interest = request.interest;
-                        interest.tell(
+                        interest.update(
                             conn,
                             request.outbox(),
                             request.read_capacity(),

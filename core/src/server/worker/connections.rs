@@ -244,7 +244,7 @@ impl Entry {
     ) {
         let mut interest = self.interest;
         let connection = self.connection();
-        interest.tell(conn, connection.outbox(), self.read_capacity(), actions);
+        interest.update(conn, connection.outbox(), self.read_capacity(), actions);
         self.interest = interest;
     }
 }

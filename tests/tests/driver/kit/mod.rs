@@ -11,7 +11,7 @@ use pico_core::id::{ConnId, ConnIds, ConnMap, Side, WorkerId};
 use pico_core::log_event::LogEvent;
 use pico_core::{Instant, Machine, Outbox};
 use pico_io::transport::stream::TransportFactory;
-use pico_shell::{Clock, Driver, Mailboxes, Platform, Wiring, listen};
+use pico_shell::{Clock, Driver, DriverConfig, Mailboxes, Platform, listen};
 use script::{End, Order, Saw, Script};
 use std::collections::VecDeque;
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -269,7 +269,7 @@ where
     let clock = Clock::start();
     let mut threads = Vec::new();
     for (worker, make) in (0..workers).zip(hosts) {
-        let wiring = Wiring {
+        let driver_config = DriverConfig {
             clock,
             post: mailboxes.clone(),
             me: Address::Worker(WorkerId(worker)),
@@ -279,7 +279,7 @@ where
             notes: Arc::new(|_: LogEvent| {}),
         };
         threads.push(std::thread::spawn(move || {
-            let run = async { Driver::<P, H>::new(make(clock), wiring).unwrap().await };
+            let run = async { Driver::<P, H>::new(make(clock), driver_config).unwrap().await };
             P::block_on(run).unwrap();
         }));
     }

@@ -224,7 +224,7 @@ impl Machine for Door {
                 if let Some((outbox, told)) = self.conns.get_mut(conn) {
                     let head = format!("HTTP/1.1 {status}\r\nConnection: close\r\n\r\n");
                     outbox.put(head.as_bytes());
-                    told.tell(conn, Some(outbox), 1, &mut self.actions);
+                    told.update(conn, Some(outbox), 1, &mut self.actions);
                     self.actions.push_back(Action::Finish(conn));
                 }
             }

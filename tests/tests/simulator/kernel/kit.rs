@@ -123,7 +123,7 @@ impl Puppet {
     fn tell(&mut self, conn: ConnId) {
         let capacity = self.read_capacity(conn);
         if let Some((outbox, told)) = self.conns.get_mut(conn) {
-            told.tell(conn, Some(outbox), capacity, &mut self.actions);
+            told.update(conn, Some(outbox), capacity, &mut self.actions);
         }
     }
 }

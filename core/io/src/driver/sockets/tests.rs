@@ -11,7 +11,7 @@ use bytes::Buf as _;
 use mock_platform::{ARRIVED, MockPlatform, READ};
 use pico_core::host::{Port, Transport};
 use pico_core::id::WorkerId;
-use pico_core::{Machine, settle};
+use pico_core::{Machine, drive};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, ServerConfig};
@@ -249,7 +249,7 @@ impl Worker {
             self.sockets.scheduler.wake(source.take());
         }
         self.sockets.begin(Instant::ZERO, &self.host);
-        settle(&mut self.host, Instant::ZERO, &mut self.sockets);
+        drive(&mut self.host, Instant::ZERO, &mut self.sockets);
         self.sockets.scheduler.end();
     }
 }

@@ -1,7 +1,7 @@
 //! Runs the DNS responder on threads of its own, so that a flood of queries delays no worker.
 
 use super::dns_port::{DnsPort, Scanner, Sockets};
-use crate::driver::Wiring;
+use crate::driver::DriverConfig;
 use crate::driver::mail::Mailboxes;
 use crate::driver::process::Threads;
 use crate::log;
@@ -104,8 +104,9 @@ impl Listeners {
         mailboxes.send(Address::Node, Arc::clone(&self.zones));
         // The driver has one listener, so the kind of port does not matter.
         let ports = vec![(Port::Proxy, listener)];
-        let wiring = Wiring { ports, ..Wiring::plain(clock, &mailboxes, Address::Node) };
-        tcp.spawn::<P, _>("pico-dns", wiring, DnsResponder::default, |_| ())?;
+        let driver_config =
+            DriverConfig { ports, ..DriverConfig::plain(clock, &mailboxes, Address::Node) };
+        tcp.spawn::<P, _>("pico-dns", driver_config, DnsResponder::default, |_| ())?;
         self.all.push(Listener { ip, mailboxes, tcp, _udp: udp });
         Ok(())
     }

@@ -15,7 +15,7 @@ use pico_core::id::WorkerId;
 use pico_io::config::Refusal;
 use pico_io::driver::mail::Mailboxes;
 use pico_io::driver::process::{self, Threads};
-use pico_io::driver::{Wiring, names};
+use pico_io::driver::{DriverConfig, names};
 use pico_io::log;
 use pico_io::run::Failure;
 use pico_io::sys::clock::Clock;
@@ -67,8 +67,14 @@ pub(crate) fn run<P: Platform>(matches: &ArgMatches) -> Result<(), Failure> {
         let load = Load::new(share, sender.clone());
         let transports = TransportFactory::plain().with_dial_profiles(Arc::clone(&profiles));
         let me = Address::Worker(WorkerId(worker));
-        let wiring = Wiring { wires: transports, ..Wiring::plain(clock, &mailboxes, me) };
-        threads.spawn::<P, _>(&format!("pico-bench-{worker}"), wiring, move || load, |_| ())?;
+        let driver_config =
+            DriverConfig { wires: transports, ..DriverConfig::plain(clock, &mailboxes, me) };
+        threads.spawn::<P, _>(
+            &format!("pico-bench-{worker}"),
+            driver_config,
+            move || load,
+            |_| (),
+        )?;
     }
     drop(sender);
     let theirs = Arc::clone(&plan);

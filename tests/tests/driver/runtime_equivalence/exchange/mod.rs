@@ -14,7 +14,7 @@ use pico_core::rpc::Identity;
 use pico_core::server::{self, Node, Settings, Worker};
 use pico_core::{Instant, Limits, Seed};
 use pico_io::transport::stream::TransportFactory;
-use pico_shell::{Clock, Driver, Mailboxes, Platform, Wiring, listen};
+use pico_shell::{Clock, Driver, DriverConfig, Mailboxes, Platform, listen};
 use pico_sim::e2e::PATIENCE;
 use pico_sim::laws::Seen;
 use pico_sim::record::{Names, Recorder, Step, replay, seen};
@@ -92,7 +92,7 @@ impl<L: Debug> Tape<L> {
 /// Runs a state machine on its own thread and records its steps.
 fn run<P: Platform, H: Host + Send + 'static>(
     machine: H,
-    wiring: Wiring<H::Letter>,
+    driver_config: DriverConfig<H::Letter>,
 ) -> Tape<H::Letter>
 where
     H::Letter: Clone + Send,
@@ -100,7 +100,7 @@ where
     let (sender, coming) = channel();
     let thread = spawn(move || {
         let machine = Recorder::new(machine, sender);
-        P::block_on(async { Driver::<P, _>::new(machine, wiring).unwrap().await }).unwrap();
+        P::block_on(async { Driver::<P, _>::new(machine, driver_config).unwrap().await }).unwrap();
     });
     Tape { steps: Vec::new(), scene: 0, coming, thread }
 }
@@ -178,9 +178,9 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
     };
     let workers = u16::try_from(ports.len()).unwrap();
     let mailboxes = Mailboxes::new(workers);
-    let wiring = |me, ports| {
+    let driver_config = |me, ports| {
         let (mailboxes, log_sink) = (mailboxes.clone(), Arc::new(|_| {}));
-        Wiring {
+        DriverConfig {
             clock,
             post: mailboxes,
             me,
@@ -190,15 +190,15 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
             notes: log_sink,
         }
     };
-    let control = run::<S, _>(node(began, workers), wiring(Address::Node, Vec::new()));
+    let control = run::<S, _>(node(began, workers), driver_config(Address::Node, Vec::new()));
     let workers = (0..workers).zip(ports).map(|(id, ports)| {
-        run::<S, _>(worker(began, id, seed), wiring(Address::Worker(WorkerId(id)), ports))
+        run::<S, _>(worker(began, id, seed), driver_config(Address::Worker(WorkerId(id)), ports))
     });
     let workers = workers.collect();
     let me = Address::Worker(WorkerId(0));
     let mail = Mailboxes::new(1);
     let (ports, log_sink) = (Vec::new(), Arc::new(|_| {}));
-    let wiring = Wiring {
+    let driver_config = DriverConfig {
         clock,
         post: mail.clone(),
         me,
@@ -207,7 +207,7 @@ pub fn record<S: Platform, A: Platform>(shape: Shape, seed: u64) -> Recording {
         wires: TransportFactory::plain(),
         notes: log_sink,
     };
-    let tunnel = run::<A, _>(agent(began, &names, seed), wiring);
+    let tunnel = run::<A, _>(agent(began, &names, seed), driver_config);
     let mut stage = Stage { to, service, node: control, workers, agent: tunnel, mailboxes, mail };
     stage.play();
     let Stage { node, workers, agent, .. } = stage;
