@@ -1,7 +1,7 @@
 //! Three gossip members form a cluster, share an endpoint, and detect that one of them has
 //! crashed. The network is a queue in memory, and time is virtual.
 
-use pico_core::gossip::{self, Action, Input, Key, NodeId, Op, Ring, Settings, State};
+use pico_core::gossip::{self, Action, Input, Key, Keyring, NodeId, Op, Settings, State};
 use pico_core::id::{AskId, InstanceId};
 use pico_core::routing::{RouteChange, RouteKey, Routes, Target, Upstream};
 use pico_core::{Instant, Machine as _, Seed};
@@ -76,7 +76,7 @@ impl Network {
         let id = NodeId::parse(format!("node-{number}").as_bytes()).expect("the ID is valid");
         let addr = SocketAddr::from(([192, 0, 2, number], 8004));
         let mut settings = Settings::new(id, instance, addr, generation);
-        settings.keys = Ring::from_iter([key]);
+        settings.keys = Keyring::from_iter([key]);
 
         let gossip = gossip::Machine::new(self.now, settings, &seed);
         self.nodes.insert(addr, Node { gossip, routes: Routes::new() });

@@ -8,7 +8,7 @@ use crate::kernel::{Trace, World};
 use crate::run::Run;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::gossip::Pace;
+use pico_core::gossip::Timing;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeSet;
 
@@ -98,7 +98,7 @@ pub fn median(mut samples: Vec<Sample>) -> Option<Sample> {
 fn gossip(nodes: usize, lasts: Duration, runs: usize) -> Vec<Sample> {
     let latency = Span::millis(1);
     let setting = Setting { nodes, loss: Chance::NEVER, latency, seed: 0 };
-    let mut cluster = Cluster::whole(&setting.case(), Pace::default());
+    let mut cluster = Cluster::whole(&setting.case(), Timing::default());
     cluster.pass(SETTLE);
     let once = |_| {
         let meter = Meter::start(&cluster.world);

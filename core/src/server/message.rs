@@ -21,7 +21,7 @@ use crate::access::quotas::{QuotaDecision, QuotaRequest, RateKey, RateReceipt};
 use crate::basics::id::{AskId, ConnId, InstanceId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::cluster::gossip::Ring;
+use crate::cluster::gossip::Keyring;
 use crate::cluster::management::Registry;
 use crate::cluster::management::port::Failures;
 use crate::cluster::records::Record;
@@ -182,7 +182,7 @@ pub enum ToNode {
     /// The new settings for browser login.
     Login(Arc<login::Settings>),
     /// New keys for gossip datagrams. A node that started without keys ignores them.
-    ClusterKeys(Ring),
+    ClusterKeys(Keyring),
     /// Restores the records of an earlier run.
     Restore(Vec<Record>),
     /// Whether the records of the last [`ToDriver::Store`] are now durable.

@@ -149,13 +149,13 @@ mod tests {
     fn stranger() -> Bytes {
         let settings = gossip::Settings {
             cluster: "sim".into(),
-            keys: gossip::Ring::default(),
+            keys: gossip::Keyring::default(),
             boot: InstanceId(99),
             generation: 1,
             id: NodeId::parse(b"stranger").expect("the node ID is valid"),
             addr: gossip_addr(98),
             notes: Vec::new(),
-            pace: gossip::Pace::default(),
+            pace: gossip::Timing::default(),
         };
         let mut gossip_machine = gossip::Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
         gossip_machine.handle(Instant::ZERO, gossip::Input::Seeds(vec![gossip_addr(0)]));

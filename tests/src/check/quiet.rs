@@ -6,7 +6,7 @@ use crate::case::Fault;
 use crate::kernel::MachineId;
 use crate::run::{Phase, Run};
 use crate::sometimes;
-use pico_core::gossip::{Counts, Held};
+use pico_core::gossip::{CollectionSizes, Counts};
 use pico_core::host::DATAGRAM_MAX;
 use std::collections::BTreeMap;
 
@@ -77,7 +77,7 @@ impl Checker {
 /// Checks that a node's gossip data structures are within their limits.
 fn check_sizes(one: &Gossiper<'_>) -> Result<(), Finding> {
     sometimes!(Snapshot if one.gossip.held().fetches > 0);
-    match one.gossip.held().beyond(&Held::MOST) {
+    match one.gossip.held().beyond(&CollectionSizes::MOST) {
         Some((what, count)) => {
             let detail = format!("the size of {what} is {count}, which exceeds its limit");
             Err(Finding { machine: one.machine, detail })

@@ -4,9 +4,9 @@ use crate::choices::Choices;
 use crate::laws::gossip::draw_packet;
 use bytes::BytesMut;
 use pico_core::Seed;
-use pico_core::gossip::seal::{OVERHEAD, Opened, Seal, Unopened};
+use pico_core::gossip::seal::{DecryptError, OVERHEAD, Opened, Seal};
 use pico_core::gossip::wire::{self, Message};
-use pico_core::gossip::{Key, Ring};
+use pico_core::gossip::{Key, Keyring};
 use pico_core::id::InstanceId;
 
 /// Checks that packets survive a decode and encode round trip. Uses `data` both as a raw packet and
@@ -20,8 +20,9 @@ pub(super) fn packets(data: &[u8]) {
 /// that it accepts an intact datagram exactly once.
 pub(super) fn sealed(data: &[u8]) {
     let mut choices = Choices::new(data);
-    let ring: Ring = [Key::new([7; 32])].into_iter().collect();
-    let seal = |instance| Seal::new(&ring, "pico", InstanceId(instance), &Seed::from_u64(instance));
+    let keyring: Keyring = [Key::new([7; 32])].into_iter().collect();
+    let seal =
+        |instance| Seal::new(&keyring, "pico", InstanceId(instance), &Seed::from_u64(instance));
     let (mut one, mut two) =
         (seal(1).expect("the ring has a key"), seal(2).expect("the ring has a key"));
     assert!(two.open(data).is_err(), "arbitrary bytes were decrypted");
@@ -38,7 +39,7 @@ pub(super) fn sealed(data: &[u8]) {
             altered[at] ^= choices.byte().max(1);
         }
     }
-    assert!(matches!(two.open(&altered), Err(Unopened::Strange { .. })));
+    assert!(matches!(two.open(&altered), Err(DecryptError::Strange { .. })));
     let opened = two.open(&intact).ok();
     let expected = Opened { bytes: inside.into(), ours: to == InstanceId(2) };
     assert_eq!(opened, (to != InstanceId(3)).then_some(expected));

@@ -4,7 +4,7 @@
 use crate::choices::Choices;
 use crate::tls::{self, Term, surround};
 use bytes::{Buf as _, BytesMut};
-use pico_core::gossip::{Key, Ring};
+use pico_core::gossip::{Key, Keyring};
 use pico_core::host::{self, Port};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Seed, UnixTime};
@@ -129,8 +129,8 @@ fn check_ends(ends: &[End; 2], altered: [bool; 2], keys_match: bool) {
 }
 
 fn transports(keys: &[u8], name: &str, seed: u64) -> TransportFactory {
-    let ring: Ring = keys.iter().map(|byte| Key::new([*byte; 32])).collect();
-    TransportFactory::of(&ring, name, Seed::from_u64(seed))
+    let keyring: Keyring = keys.iter().map(|byte| Key::new([*byte; 32])).collect();
+    TransportFactory::of(&keyring, name, Seed::from_u64(seed))
 }
 
 impl End {

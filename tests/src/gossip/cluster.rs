@@ -5,7 +5,7 @@ use crate::case::{Case, Member, Role};
 use crate::kernel::{Location, MachineId, Trace, World};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::gossip::{self, NodeId, Pace, Settings, State};
+use pico_core::gossip::{self, NodeId, Settings, State, Timing};
 use pico_core::host::{Address, Port};
 use pico_core::id::InstanceId;
 use pico_core::routing::EndpointId;
@@ -21,23 +21,24 @@ pub struct Cluster {
     /// The ground truth: the endpoints and weights that each peer process was configured to serve,
     /// by instance ID.
     pub truth: BTreeMap<InstanceId, BTreeMap<EndpointId, u8>>,
-    pace: Pace,
+    timing: Timing,
     /// The cluster keys given to peers that start from now on.
-    pub keys: gossip::Ring,
+    pub keys: gossip::Keyring,
     starts: u64,
 }
 
 impl Cluster {
     /// Creates a cluster for `case` with no peers started.
-    pub fn new(case: &Case, pace: Pace) -> Self {
+    pub fn new(case: &Case, timing: Timing) -> Self {
         let world = World::new(case, Trace::default());
-        let (machines, truth, keys) = (BTreeMap::new(), BTreeMap::new(), gossip::Ring::default());
-        Self { world, machines, truth, pace, keys, starts: 0 }
+        let (machines, truth, keys) =
+            (BTreeMap::new(), BTreeMap::new(), gossip::Keyring::default());
+        Self { world, machines, truth, timing, keys, starts: 0 }
     }
 
     /// Starts all peers with the first three as seed nodes, and runs until membership converges.
-    pub fn whole(case: &Case, pace: Pace) -> Self {
-        let mut cluster = Self::new(case, pace);
+    pub fn whole(case: &Case, timing: Timing) -> Self {
+        let mut cluster = Self::new(case, timing);
         let seeds: Vec<usize> = (0..case.shape.nodes.min(3)).collect();
         for at in 0..case.shape.nodes {
             cluster.start(at, &seeds);
@@ -76,7 +77,7 @@ impl Cluster {
             id: NodeId::parse(id.as_bytes()).expect("the generated name is valid"),
             addr,
             notes: Vec::new(),
-            pace: self.pace.clone(),
+            pace: self.timing.clone(),
         };
         let location = Location { process, address: Address::Node };
         let make = |seed: &_, now| Peer::new(gossip::Machine::new(now, settings, seed));

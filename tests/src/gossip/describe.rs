@@ -20,7 +20,7 @@ fn message(message: &Message) -> String {
             "{} ({:?}) is {:?}, generation {}, incarnation {}",
             member.id, member.boot, member.state, member.generation, member.incarnation
         ),
-        Message::Standing(standing) => format!("{standing:?}"),
+        Message::Standing(update) => format!("{update:?}"),
         Message::Who(instance) => format!("member query for {instance:?}"),
         Message::Root(hash) => format!("state hash {hash:x}"),
         Message::Heads { heads, .. } => format!("positions of {} logs", heads.len()),

@@ -4,7 +4,7 @@ use super::Told;
 use super::cluster::Cluster;
 use crate::case::{Case, Chance, Fault, Link, Shape, Span};
 use core::time::Duration;
-use pico_core::gossip::{Pace, State};
+use pico_core::gossip::{State, Timing};
 use pico_core::{Instant, Seed};
 use std::collections::BTreeSet;
 
@@ -115,14 +115,14 @@ pub fn measure(subject: Subject, setting: &Setting) -> Option<Sample> {
 
 /// Returns how many times a running node is wrongly declared dead in a run of duration `lasts`.
 pub fn false_deaths(setting: &Setting, lasts: Duration) -> usize {
-    let mut cluster = Cluster::whole(&setting.case(), Pace::default());
+    let mut cluster = Cluster::whole(&setting.case(), Timing::default());
     cluster.pass(lasts);
     cluster.false_deaths()
 }
 
 /// Returns the bytes per second that each node of an idle cluster sends.
 pub fn idle(setting: &Setting, lasts: Duration) -> u64 {
-    let mut cluster = Cluster::whole(&setting.case(), Pace::default());
+    let mut cluster = Cluster::whole(&setting.case(), Timing::default());
     cluster.pass(SETTLE);
     let before = cluster.bytes_each();
     cluster.pass(lasts);
@@ -144,7 +144,7 @@ pub fn slow_nodes(setting: &Setting, slow: usize, lasts: Duration) -> usize {
         }
         at += Duration::from_secs(12);
     }
-    let mut cluster = Cluster::whole(&case, Pace::default());
+    let mut cluster = Cluster::whole(&case, Timing::default());
     let healthy: BTreeSet<_> = (slow..setting.nodes).map(|at| cluster.instance_id(at)).collect();
     cluster.pass(lasts);
     let wrong = |told: &Told| {
@@ -156,7 +156,7 @@ pub fn slow_nodes(setting: &Setting, slow: usize, lasts: Duration) -> usize {
 }
 
 fn converge(setting: &Setting) -> Option<Sample> {
-    let mut cluster = Cluster::whole(&setting.case(), Pace::default());
+    let mut cluster = Cluster::whole(&setting.case(), Timing::default());
     cluster.pass(SETTLE);
     let from = pick(setting);
     cluster.serve(from, "web", 1);
@@ -170,7 +170,7 @@ fn converge(setting: &Setting) -> Option<Sample> {
 }
 
 fn detect(setting: &Setting) -> Option<Sample> {
-    let mut cluster = Cluster::whole(&setting.case(), Pace::default());
+    let mut cluster = Cluster::whole(&setting.case(), Timing::default());
     cluster.pass(probe_warm_up(setting.nodes));
     let who = pick(setting);
     let instance = cluster.instance_id(who);
@@ -186,7 +186,7 @@ fn detect(setting: &Setting) -> Option<Sample> {
 }
 
 fn suspect(setting: &Setting) -> Option<Sample> {
-    let mut cluster = Cluster::whole(&setting.case(), Pace::default());
+    let mut cluster = Cluster::whole(&setting.case(), Timing::default());
     cluster.pass(probe_warm_up(setting.nodes));
     let who = pick(setting);
     let instance = cluster.instance_id(who);
@@ -208,7 +208,7 @@ fn heal(setting: &Setting, lasts: Duration) -> Option<Sample> {
     let only = crate::case::Traffic::All;
     let cut = Fault::Cut { from, to, both: true, only, at, lasts: Span(lasts), flaps: None };
     case.faults.push(cut);
-    let mut cluster = Cluster::whole(&case, Pace::default());
+    let mut cluster = Cluster::whole(&case, Timing::default());
     for at in 0..setting.nodes {
         cluster.serve(at, &format!("web-{at}"), 1);
     }
@@ -221,7 +221,7 @@ fn heal(setting: &Setting, lasts: Duration) -> Option<Sample> {
 fn join(setting: &Setting, endpoints: usize, names: Names) -> Option<Sample> {
     let last = setting.nodes - 1;
     let smaller = Setting { nodes: last, ..*setting };
-    let mut cluster = Cluster::whole(&smaller.case(), Pace::default());
+    let mut cluster = Cluster::whole(&smaller.case(), Timing::default());
     populate(&mut cluster, last, endpoints, names)?;
     // Wait first: a node that has just started cannot report log positions to a joining node.
     cluster.pass(SETTLE);
@@ -256,7 +256,7 @@ fn populate(
 }
 
 fn churn(setting: &Setting, rate: u64, endpoints: usize) -> Option<Sample> {
-    let mut cluster = Cluster::whole(&setting.case(), Pace::default());
+    let mut cluster = Cluster::whole(&setting.case(), Timing::default());
     populate(&mut cluster, setting.nodes, endpoints, Names::Numbered)?;
     cluster.pass(SETTLE);
     let before = cluster.bytes_each();
@@ -330,7 +330,7 @@ impl TrackedChange {
 /// assumes a high-latency link and waits 200 ms longer for acknowledgments.
 fn probe_warm_up(nodes: usize) -> Duration {
     let nodes = u32::try_from(nodes).unwrap_or(u32::MAX);
-    SETTLE.max(Pace::default().period * nodes + Duration::from_secs(5))
+    SETTLE.max(Timing::default().period * nodes + Duration::from_secs(5))
 }
 
 fn pick(setting: &Setting) -> usize {

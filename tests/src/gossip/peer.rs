@@ -2,7 +2,7 @@
 
 use bytes::{Buf as _, Bytes, BytesMut};
 use core::net::SocketAddr;
-use pico_core::gossip::{Action, CONSULT_MAX, Input, Machine as Gossip, Pace, State};
+use pico_core::gossip::{Action, CONSULT_MAX, Input, Machine as Gossip, State, Timing};
 use pico_core::host::{self, Host};
 use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, InstanceId, Side};
 use pico_core::log_event::LogEvent;
@@ -156,7 +156,7 @@ impl Peer {
     fn ask(&mut self, ask: AskId, to: SocketAddr, bytes: &[u8]) {
         let conn = self.ids.issue();
         self.insert(conn, Role::Requester(ask));
-        self.due.push_back((self.now + Pace::default().consult, conn));
+        self.due.push_back((self.now + Timing::default().consult, conn));
         self.actions.push_back(host::Action::Dial { conn, to, wire: host::Transport::Cluster });
         self.put(conn, bytes);
     }

@@ -16,7 +16,7 @@ use core::any::Any;
 use core::fmt::Debug;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
-use pico_core::gossip::Ring;
+use pico_core::gossip::Keyring;
 use pico_core::host::{Address, Host, Notice, Port};
 use pico_core::internal::server::Protocol;
 use pico_core::log_event::LogEvent;
@@ -244,7 +244,7 @@ impl World {
     }
 
     /// Gives a state machine's driver the cluster keys that encrypt traffic to other nodes.
-    pub fn set_cluster_keys(&mut self, machine: MachineId, keys: &Ring, cluster: &str) {
+    pub fn set_cluster_keys(&mut self, machine: MachineId, keys: &Keyring, cluster: &str) {
         let seed = self.seed.fork_at("wires", machine.0 as u64);
         self.machines[machine.0]
             .driver

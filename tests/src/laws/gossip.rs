@@ -8,10 +8,10 @@ use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::gossip::directory::{Op, Replica};
-use pico_core::gossip::wire::{self, Envelope, Head, Message, Scope, Standing};
+use pico_core::gossip::wire::{self, Envelope, Head, Message, Scope, StateUpdate};
 use pico_core::gossip::{
-    Action, CONSULT_MAX, GENERATION_MAX, Held, Input, Machine, Member, NodeId, Pace, Ring,
-    Settings, State,
+    Action, CONSULT_MAX, CollectionSizes, GENERATION_MAX, Input, Keyring, Machine, Member, NodeId,
+    Settings, State, Timing,
 };
 use pico_core::host::DATAGRAM_MAX;
 use pico_core::id::{AskId, InstanceId};
@@ -92,7 +92,7 @@ pub fn draw_message(choices: &mut Choices) -> Message {
         0..=4 => Message::Member(draw_member(choices, instance)),
         5..=7 => {
             let (incarnation, state) = (draw_number(choices), *choices.pick(&State::ALL));
-            Message::Standing(Standing {
+            Message::Standing(StateUpdate {
                 boot: instance,
                 incarnation,
                 state,
@@ -221,7 +221,7 @@ fn packet(from: InstanceId, messages: &[u8]) -> BytesMut {
 
 impl Gossip {
     /// Creates the harness and a gossip state machine that uses the cluster keys `keys`.
-    pub(super) fn with_keys(choices: &mut Choices, now: Instant, keys: Ring) -> (Self, Machine) {
+    pub(super) fn with_keys(choices: &mut Choices, now: Instant, keys: Keyring) -> (Self, Machine) {
         let settings = Settings {
             cluster: CLUSTER.into(),
             keys,
@@ -230,7 +230,7 @@ impl Gossip {
             id: NodeId::parse(b"me").expect("a valid name"),
             addr: addr(0),
             notes: Vec::new(),
-            pace: Pace::default(),
+            pace: Timing::default(),
         };
         let seed = Seed::from_u64(u64::from(choices.byte()));
         (Self::default(), Machine::new(now, settings, &seed))
@@ -277,7 +277,7 @@ impl Subject for Gossip {
     const WAIT_MAX: Duration = Duration::from_secs(10);
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
-        Self::with_keys(choices, now, Ring::default())
+        Self::with_keys(choices, now, Keyring::default())
     }
 
     fn draw(choices: &mut Choices) -> Step {
@@ -480,7 +480,7 @@ const NAMES: [&str; 6] = ["a", "ab", "abc", "b", "web-1", "~.s.00000001.ffffffff
 
 /// Upper bounds on the size of the gossip state. They cover the few instance IDs that the harness
 /// generates, plus headroom for IDs that appear by chance in raw fuzz input.
-pub(super) const MOST: Held = Held {
+pub(super) const MOST: CollectionSizes = CollectionSizes {
     members: 40,
     gone: 40,
     floors: 40,
@@ -489,6 +489,10 @@ pub(super) const MOST: Held = Held {
     order: 200,
     doubtful: 40,
     news: 80,
-    timers: 9 + 40 + Held::MOST.probes + Held::MOST.relays + Held::MOST.consults,
-    ..Held::MOST
+    timers: 9
+        + 40
+        + CollectionSizes::MOST.probes
+        + CollectionSizes::MOST.relays
+        + CollectionSizes::MOST.consults,
+    ..CollectionSizes::MOST
 };

@@ -13,7 +13,7 @@ use http::Method;
 use pico_core::auth::{Revocation, Revoked};
 use pico_core::gossip::directory::{Replica, weight_of};
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage, open};
-use pico_core::gossip::{self, NodeId, Pace};
+use pico_core::gossip::{self, NodeId, Timing};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
 use pico_core::id::{AskId, ConnId, ConnIds, InstanceId, Side, WorkerId};
@@ -211,12 +211,12 @@ impl Subject for Node {
         let gossip = gossip::Settings {
             cluster: CLUSTER.into(),
             boot: ME,
-            keys: gossip::Ring::default(),
+            keys: gossip::Keyring::default(),
             generation: GENERATION,
             id: NodeId::parse(b"me").expect("a valid name"),
             addr: addr(0),
             notes: Vec::new(),
-            pace: Pace::default(),
+            pace: Timing::default(),
         };
         let seeds: [&[(&str, u16)]; 3] =
             [&[], &[("10.0.0.1", 8001)], &[("nodes.test", 8002), ("more.test", 8003)]];

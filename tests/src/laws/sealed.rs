@@ -9,9 +9,9 @@ use bytes::{BufMut as _, Bytes, BytesMut};
 use core::fmt::{self, Debug};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::gossip::seal::{SEALED, Seal, Unopened};
+use pico_core::gossip::seal::{DecryptError, SEALED, Seal};
 use pico_core::gossip::wire::{self, Envelope};
-use pico_core::gossip::{Action, Input, Key, Machine, Ring};
+use pico_core::gossip::{Action, Input, Key, Keyring, Machine};
 use pico_core::host::DATAGRAM_MAX;
 use pico_core::id::InstanceId;
 use pico_core::{Instant, Outbox, Seed};
@@ -56,7 +56,7 @@ enum Sender {
 }
 
 /// Returns the node's key ring. Peers may use either of its two keys.
-pub(super) fn ring() -> Ring {
+pub(super) fn keyring() -> Keyring {
     [Key::new([1; 32]), Key::new([2; 32])].into_iter().collect()
 }
 
@@ -67,8 +67,8 @@ fn seal(instance: InstanceId, sender: Sender) -> Seal {
         Sender::OtherKey => ([3; 32], CLUSTER),
         Sender::OtherCluster => ([1; 32], "another"),
     };
-    let ring: Ring = [Key::new(keys)].into_iter().collect();
-    Seal::new(&ring, cluster, instance, &Seed::from_u64(instance.0)).expect("the ring has a key")
+    let keyring: Keyring = [Key::new(keys)].into_iter().collect();
+    Seal::new(&keyring, cluster, instance, &Seed::from_u64(instance.0)).expect("the ring has a key")
 }
 
 impl Sealed {
@@ -118,7 +118,8 @@ struct Recipients {
 
 impl Recipients {
     fn new() -> Self {
-        let seal = |instance| Seal::new(&ring(), CLUSTER, InstanceId(instance), &Seed::from_u64(9));
+        let seal =
+            |instance| Seal::new(&keyring(), CLUSTER, InstanceId(instance), &Seed::from_u64(9));
         let seals = INSTANCES.map(|instance| seal(instance).expect("the ring has keys")).into();
         Self { seals, last: BTreeMap::new() }
     }
@@ -132,8 +133,8 @@ impl Recipients {
         let mut all = last.into_iter().chain((0..self.seals.len()).filter(|at| last != Some(*at)));
         let (at, opened) = all.find_map(|at| match self.seals[at].open(bytes) {
             Ok(opened) => Some((at, opened)),
-            Err(Unopened::Strange { .. }) => None,
-            Err(Unopened::Replayed) => panic!("a nonce was reused"),
+            Err(DecryptError::Strange { .. }) => None,
+            Err(DecryptError::Replayed) => panic!("a nonce was reused"),
         })?;
         self.last.insert(to, at);
         let mut plain = BytesMut::new();
@@ -162,7 +163,7 @@ impl Subject for Sealed {
     const STEPS_MAX: usize = 12;
 
     fn new(choices: &mut Choices, now: Instant) -> (Self, Machine) {
-        let (gossip, machine) = Gossip::with_keys(choices, now, ring());
+        let (gossip, machine) = Gossip::with_keys(choices, now, keyring());
         (
             Self {
                 gossip,

@@ -152,7 +152,7 @@ impl Run {
 
     /// Returns the keys that encrypt traffic between nodes, or none if the case disables them. A
     /// node of another cluster gets different keys.
-    fn keys(&self, foreign: bool) -> gossip::Ring {
+    fn keys(&self, foreign: bool) -> gossip::Keyring {
         let key = || gossip::Key::new([if foreign { 8 } else { 7 }; 32]);
         self.case.shape.keys.then(key).into_iter().collect()
     }
@@ -176,7 +176,10 @@ impl Run {
                 .expect("the generated name is valid"),
             addr: gossip_addr(member),
             notes: metadata,
-            pace: gossip::Pace { gone: self.case.shape.remembered.0, ..gossip::Pace::default() },
+            pace: gossip::Timing {
+                gone: self.case.shape.remembered.0,
+                ..gossip::Timing::default()
+            },
         }
     }
 

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::gossip::{Pace, State};
+use pico_core::gossip::{State, Timing};
 use pico_sim::case::{Case, Chance, Fault, Link, Shape, Span, Traffic};
 use pico_sim::gossip::measure::{Setting, Subject, measure};
 use pico_sim::gossip::{Cluster, GENERATION, Order, Told};
@@ -18,7 +18,7 @@ const MINUTE: Duration = Duration::from_mins(1);
 #[test]
 fn nodes_discover_each_other_through_one_seed() {
     for nodes in [2, 3, 10, 40] {
-        let cluster = Cluster::whole(&case(nodes, 1), Pace::default());
+        let cluster = Cluster::whole(&case(nodes, 1), Timing::default());
         assert!(cluster.agrees());
     }
 }
@@ -26,7 +26,7 @@ fn nodes_discover_each_other_through_one_seed() {
 #[test]
 fn endpoint_change_propagates_to_every_node() {
     for nodes in [3, 10, 40] {
-        let mut cluster = Cluster::whole(&case(nodes, 2), Pace::default());
+        let mut cluster = Cluster::whole(&case(nodes, 2), Timing::default());
         cluster.serve(0, "web", 1);
         let took = cluster.until(MINUTE, Cluster::agrees);
         println!("{nodes} nodes: {took:?}");
@@ -37,7 +37,7 @@ fn endpoint_change_propagates_to_every_node() {
 #[test]
 fn every_node_detects_a_crashed_node() {
     for nodes in [3, 10, 40] {
-        let mut cluster = Cluster::whole(&case(nodes, 3), Pace::default());
+        let mut cluster = Cluster::whole(&case(nodes, 3), Timing::default());
         cluster.serve(1, "web", 1);
         cluster.until(MINUTE, Cluster::agrees).unwrap();
         cluster.crash(1);
@@ -50,7 +50,7 @@ fn every_node_detects_a_crashed_node() {
 
 #[test]
 fn healthy_cluster_raises_no_suspicions() {
-    let mut cluster = Cluster::whole(&case(20, 4), Pace::default());
+    let mut cluster = Cluster::whole(&case(20, 4), Timing::default());
     let before = cluster.bytes_each();
     cluster.pass(10 * MINUTE);
     for at in 0..20 {
@@ -72,7 +72,7 @@ fn every_node_of_a_small_cluster_detects_a_crash_quickly() {
 
 #[test]
 fn cluster_converges_quickly_after_hundreds_of_restarts() {
-    let mut cluster = Cluster::whole(&case(6, 11), Pace::default());
+    let mut cluster = Cluster::whole(&case(6, 11), Timing::default());
     for step in 0..600 {
         let at = step % 6;
         cluster.crash(at);
@@ -89,7 +89,7 @@ fn cluster_converges_quickly_after_hundreds_of_restarts() {
 
 #[test]
 fn graceful_leave_propagates_to_every_node() {
-    let mut cluster = Cluster::whole(&case(10, 5), Pace::default());
+    let mut cluster = Cluster::whole(&case(10, 5), Timing::default());
     cluster.order(3, Order::Leave);
     let took = cluster.until(MINUTE, |cluster| cluster.up().len() == 9 && cluster.agrees());
     println!("{took:?}");
@@ -100,7 +100,7 @@ fn graceful_leave_propagates_to_every_node() {
 fn packet_loss_causes_no_false_deaths() {
     let mut lossy = case(10, 6);
     lossy.link.loss = Chance::percent(10);
-    let mut cluster = Cluster::whole(&lossy, Pace::default());
+    let mut cluster = Cluster::whole(&lossy, Timing::default());
     cluster.pass(30 * MINUTE);
     assert_eq!(cluster.false_deaths(), 0);
 }
@@ -114,7 +114,7 @@ fn cut(nodes: usize, lasts: Duration, seed: u64) -> (Cluster, Option<Duration>) 
     let at = Span::secs(60);
     let (only, flaps) = (Traffic::All, None);
     case.faults = vec![Fault::Cut { from, to, both: true, only, at, lasts: Span(lasts), flaps }];
-    let mut cluster = Cluster::whole(&case, Pace::default());
+    let mut cluster = Cluster::whole(&case, Timing::default());
     for at in 0..nodes {
         cluster.serve(at, &format!("web-{at}"), 1);
     }
@@ -140,8 +140,8 @@ fn nodes_started_together_become_ready_in_time() {
     for (nodes, loss) in [(2, 0), (10, 0), (40, 10)] {
         let mut case = case(nodes, 8);
         case.link.loss = Chance::percent(loss);
-        let mut cluster = Cluster::whole(&case, Pace::default());
-        cluster.pass(Pace::default().catch_up);
+        let mut cluster = Cluster::whole(&case, Timing::default());
+        cluster.pass(Timing::default().catch_up);
         for at in 0..nodes {
             let told = &cluster.peer(at).told;
             assert!(told.iter().any(|(_, told)| *told == Told::Ready(true)), "{at}: {told:?}");
@@ -156,7 +156,7 @@ fn membership_works_over_tcp_sync_when_udp_is_blocked() {
     let (from, to) = ("all".to_owned(), "all".to_owned());
     let (at, lasts) = (Span::millis(0), Span::secs(3_600));
     case.faults = vec![Fault::Cut { from, to, both: true, only, at, lasts, flaps }];
-    let mut cluster = Cluster::whole(&case, Pace::default());
+    let mut cluster = Cluster::whole(&case, Timing::default());
     for at in 0..6 {
         cluster.serve(at, &format!("web-{at}"), 1);
     }
@@ -185,7 +185,7 @@ fn partition_heals_when_udp_is_blocked() {
         cut("all", "all", Traffic::Datagrams, Span::millis(0), Span::secs(3_600)),
         cut("zone-0", "zone-1", Traffic::Streams, Span::secs(60), Span::secs(120)),
     ];
-    let mut cluster = Cluster::whole(&case, Pace::default());
+    let mut cluster = Cluster::whole(&case, Timing::default());
     cluster.pass(3 * MINUTE);
     assert!(!cluster.agrees(), "the cluster should be partitioned");
     let took = cluster.until(5 * MINUTE, |cluster| cluster.agrees() && cluster.trusts());

@@ -2,7 +2,7 @@
 //! in which each valid state is the result of applying a prefix of the list.
 
 use pico_core::gossip::directory::{
-    Behind, Fetch, FetchError, FetchLimits, Gap, Op, Own, Page, Replica, RingLimits, Step,
+    Behind, Fetch, FetchError, FetchLimits, Gap, LogWriter, Op, Page, Replica, RingLimits, Step,
     weight_of,
 };
 use pico_core::routing::EndpointId;
@@ -280,7 +280,7 @@ proptest! {
         commits in prop::collection::vec(
             prop::collection::vec((0..12_u8, 0..6_u32), 0..20), 0..10),
     ) {
-        let mut own = Own::new(RingLimits::default());
+        let mut own = LogWriter::new(RingLimits::default());
         let mut wanted = State::new();
         for sets in commits {
             let (before, head) = (state(own.log()), own.log().head());
@@ -353,7 +353,7 @@ fn weights_are_quantized_and_zero_only_without_upstreams() {
 
 #[test]
 fn endpoint_flapping_within_one_commit_writes_no_ops() {
-    let mut own = Own::new(RingLimits::default());
+    let mut own = LogWriter::new(RingLimits::default());
     own.set(&endpoint(1), 1);
     assert_eq!(own.commit(), 1..2);
     // Endpoint 2 is added and removed, and endpoint 1 is removed and added, so nothing changes.

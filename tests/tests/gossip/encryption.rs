@@ -9,9 +9,11 @@
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::gossip::seal::{OVERHEAD, Opened, Seal, Unopened};
-use pico_core::gossip::wire::{self, Envelope, Message, Standing};
-use pico_core::gossip::{Action, Input, Key, Machine, Member, NodeId, Pace, Ring, Settings, State};
+use pico_core::gossip::seal::{DecryptError, OVERHEAD, Opened, Seal};
+use pico_core::gossip::wire::{self, Envelope, Message, StateUpdate};
+use pico_core::gossip::{
+    Action, Input, Key, Keyring, Machine, Member, NodeId, Settings, State, Timing,
+};
 use pico_core::host::DATAGRAM_MAX;
 use pico_core::id::InstanceId;
 use pico_core::{Instant, Machine as _, Seed};
@@ -30,20 +32,20 @@ fn encrypted_packets_match_the_test_vectors() {
 fn holds(case: &str) {
     let lines = |mark: &'static str| case.lines().filter_map(move |line| line.strip_prefix(mark));
     let name = lines("case: ").next().unwrap();
-    let ring: Ring = lines("key ").map(|key| Key::parse(key).unwrap()).collect();
+    let keyring: Keyring = lines("key ").map(|key| Key::parse(key).unwrap()).collect();
     let cluster = lines("cluster ").next().unwrap();
     let me = InstanceId(u64::from_str_radix(lines("me ").next().unwrap(), 16).unwrap());
     let datagram: Vec<u8> = lines("<-").flat_map(pairs).collect();
     let mut said = lines("=> ");
     let outcome = said.next().unwrap();
-    let mut seal = Seal::new(&ring, cluster, me, &Seed::from_u64(1)).unwrap();
+    let mut seal = Seal::new(&keyring, cluster, me, &Seed::from_u64(1)).unwrap();
     let opened = seal.open(&datagram);
     match outcome {
-        "strange" => assert!(matches!(opened, Err(Unopened::Strange { .. })), "{name}"),
+        "strange" => assert!(matches!(opened, Err(DecryptError::Strange { .. })), "{name}"),
         "ours" | "anyone" => {
             let bytes: Bytes = said.flat_map(pairs).collect::<Vec<u8>>().into();
             assert_eq!(opened, Ok(Opened { bytes, ours: outcome == "ours" }), "{name}");
-            assert_eq!(seal.open(&datagram), Err(Unopened::Replayed), "{name}");
+            assert_eq!(seal.open(&datagram), Err(DecryptError::Replayed), "{name}");
         }
         _ => panic!("{name}: {outcome}"),
     }
@@ -57,7 +59,7 @@ fn pairs(line: &str) -> Vec<u8> {
     words.collect()
 }
 
-fn ring(keys: &[u8]) -> Ring {
+fn keyring(keys: &[u8]) -> Keyring {
     keys.iter().map(|byte| Key::new([*byte; 32])).collect()
 }
 
@@ -80,14 +82,23 @@ fn member(instance: u64) -> Member {
 
 fn machine(instance: u64, keys: &[u8]) -> Machine {
     let Member { boot: instance, generation, addr, id, .. } = member(instance);
-    let (cluster, keys, metadata, pace) = ("pico".into(), ring(keys), Vec::new(), Pace::default());
-    let settings =
-        Settings { cluster, keys, boot: instance, generation, id, addr, notes: metadata, pace };
+    let (cluster, keys, metadata, timing) =
+        ("pico".into(), keyring(keys), Vec::new(), Timing::default());
+    let settings = Settings {
+        cluster,
+        keys,
+        boot: instance,
+        generation,
+        id,
+        addr,
+        notes: metadata,
+        pace: timing,
+    };
     Machine::new(NOW, settings, &Seed::from_u64(instance.0))
 }
 
 fn sealer(instance: u64, cluster: &str, key: u8) -> Seal {
-    Seal::new(&ring(&[key]), cluster, InstanceId(instance), &Seed::from_u64(instance)).unwrap()
+    Seal::new(&keyring(&[key]), cluster, InstanceId(instance), &Seed::from_u64(instance)).unwrap()
 }
 
 fn inside(from: u64, messages: &[Message]) -> BytesMut {
@@ -199,7 +210,7 @@ fn datagrams_replayed_to_a_restarted_node_change_no_state() {
     let mut other = sealer(2, "pico", 1);
     let said = [
         Message::Member(member(2)),
-        Message::Standing(Standing {
+        Message::Standing(StateUpdate {
             boot: InstanceId(2),
             incarnation: 0,
             state: State::Dead,
@@ -264,8 +275,8 @@ fn case(nodes: usize) -> Case {
 }
 
 fn cluster(nodes: usize, keys: &[u8]) -> Cluster {
-    let mut cluster = Cluster::new(&case(nodes), Pace::default());
-    cluster.keys = ring(keys);
+    let mut cluster = Cluster::new(&case(nodes), Timing::default());
+    cluster.keys = keyring(keys);
     for at in 0..nodes {
         cluster.start(at, &[0]);
         cluster.serve(at, &format!("web-{at}"), 1);
@@ -296,7 +307,7 @@ fn node_with_a_wrong_or_missing_key_cannot_join() {
     for keys in [&[2][..], &[]] {
         let mut cluster = cluster(3, &[1]);
         agree(&mut cluster);
-        cluster.keys = ring(keys);
+        cluster.keys = keyring(keys);
         cluster.start(3, &[0, 1, 2]);
         cluster.pass(Duration::from_mins(1));
         for at in 0..3 {
@@ -313,7 +324,7 @@ fn rolling_key_rotation_causes_no_false_deaths() {
     let mut cluster = cluster(4, &[1]);
     agree(&mut cluster);
     for keys in [&[1, 2][..], &[2, 1], &[2]] {
-        cluster.keys = ring(keys);
+        cluster.keys = keyring(keys);
         for at in 0..4 {
             cluster.start(at, &[(at + 1) % 4]);
             cluster.serve(at, &format!("web-{at}"), 1);

@@ -6,13 +6,15 @@
 )]
 
 use crate::gossip::kit::{
-    ME, Node, TOP, addr, datagrams, dead, member, named, packet, sent, standing,
+    ME, Node, TOP, addr, datagrams, dead, member, named, packet, sent, state_update,
 };
 use bytes::Bytes;
 use core::time::Duration;
 use pico_core::Machine as _;
-use pico_core::gossip::wire::{Head, Message, Scope, Standing};
-use pico_core::gossip::{Action, GENERATION_MAX, Held, Input, Member, NodeId, Pace, State};
+use pico_core::gossip::wire::{Head, Message, Scope, StateUpdate};
+use pico_core::gossip::{
+    Action, CollectionSizes, GENERATION_MAX, Input, Member, NodeId, State, Timing,
+};
 use pico_core::id::{AskId, InstanceId};
 use std::slice;
 
@@ -64,7 +66,7 @@ fn concurrent_indirect_probes_for_other_nodes_are_bounded() {
     for _ in 0..3 {
         pings += sent(&node.hear(&friend, &asked), addr(99)).len();
     }
-    assert_eq!(pings, Held::MOST.relays);
+    assert_eq!(pings, CollectionSizes::MOST.relays);
     node.pass(Duration::from_millis(100));
     assert_eq!(node.gossip.held().relays, 0);
     assert_eq!(sent(&node.hear(&friend, &asked[..1]), addr(99)).len(), 1);
@@ -76,12 +78,17 @@ fn maximum_incarnation_and_generation_still_produce_valid_packets() {
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
     let myself = Member { incarnation: TOP, ..named(ME.0) };
-    let suspect = Standing { boot: ME, incarnation: TOP, state: State::Suspect, by: friend.boot };
+    let suspect =
+        StateUpdate { boot: ME, incarnation: TOP, state: State::Suspect, by: friend.boot };
     let highest = GENERATION_MAX;
     let namesake = Member { generation: highest, boot: InstanceId(101), ..named(ME.0) };
     node.hear(
         &friend,
-        &[Message::Standing(suspect), standing(&myself, State::Dead), Message::Member(namesake)],
+        &[
+            Message::Standing(suspect),
+            state_update(&myself, State::Dead),
+            Message::Member(namesake),
+        ],
     );
     node.gossip.handle(node.now, Input::Drain);
     let mut actions = node.pass(Duration::from_secs(10));
@@ -155,7 +162,7 @@ fn member_churn_does_not_grow_the_probe_list() {
         let run = Member { boot: InstanceId(1_000 + generation), generation, ..member(4, "runs") };
         node.hear(&friend, &[Message::Member(run)]);
     }
-    assert_eq!(node.gossip.held().beyond(&Held::MOST), None);
+    assert_eq!(node.gossip.held().beyond(&CollectionSizes::MOST), None);
 }
 
 #[test]
@@ -163,13 +170,16 @@ fn undeliverable_updates_and_tombstones_are_bounded() {
     let mut node = Node::new();
     for part in 0..1_500 {
         let strangers = (0..12).map(|at| named(1_000 + part * 12 + at));
-        let said = |who: Member| [Message::Member(who.clone()), standing(&who, State::Left)];
+        let said = |who: Member| [Message::Member(who.clone()), state_update(&who, State::Left)];
         let messages: Vec<Message> = strangers.flat_map(said).collect();
         node.hear_at(InstanceId(9), addr(9), &messages);
     }
     let held = node.gossip.held();
-    assert_eq!(held.beyond(&Held::MOST), None);
-    assert_eq!((held.rumours, held.floors), (Held::MOST.rumours, Held::MOST.floors));
+    assert_eq!(held.beyond(&CollectionSizes::MOST), None);
+    assert_eq!(
+        (held.rumours, held.floors),
+        (CollectionSizes::MOST.rumours, CollectionSizes::MOST.floors)
+    );
 }
 
 #[test]
@@ -189,14 +199,14 @@ fn forgotten_dead_member_is_told_of_its_death_and_can_refute_it() {
     let friend = named(2);
     node.hear(&friend, &[Message::Member(friend.clone())]);
     node.hear(&named(3), &[dead(&friend)]);
-    let day = Pace::default().gone + Duration::from_secs(1);
+    let day = Timing::default().gone + Duration::from_secs(1);
     node.now = node.now + day;
     node.pass(Duration::from_secs(2));
     assert_eq!(node.state(2), None);
     // After a day-long partition, the member reappears with its old incarnation.
     let hello = [Message::Member(friend.clone()), Message::Ping { seq: 1, target: InstanceId(0) }];
     let said = sent(&node.hear(&friend, &hello), friend.addr);
-    let accused = Standing { boot: InstanceId(2), incarnation: 0, state: State::Dead, by: ME };
+    let accused = StateUpdate { boot: InstanceId(2), incarnation: 0, state: State::Dead, by: ME };
     assert!(said.contains(&Message::Standing(accused)), "{said:?}");
     assert_eq!(node.state(2), None);
     let risen = Member { incarnation: 1, ..friend.clone() };
@@ -255,13 +265,13 @@ fn generation_too_far_in_the_future_is_rejected() {
     // peers still accept it.
     let settings = pico_core::gossip::Settings {
         cluster: "pico".into(),
-        keys: pico_core::gossip::Ring::default(),
+        keys: pico_core::gossip::Keyring::default(),
         boot: ME,
         generation: TOP,
         id: named(ME.0).id,
         addr: addr(1),
         notes: Vec::new(),
-        pace: Pace::default(),
+        pace: Timing::default(),
     };
     let seed = pico_core::Seed::from_u64(1);
     let ahead = pico_core::gossip::Machine::new(node.now, settings, &seed);
@@ -388,5 +398,5 @@ fn state_size_limits_match_the_specification() {
         Some((name, most.replace(',', "").parse::<usize>().ok()?))
     });
     let rows: Vec<(&str, usize)> = rows.collect();
-    assert_eq!(rows, Held::MOST.parts());
+    assert_eq!(rows, CollectionSizes::MOST.parts());
 }

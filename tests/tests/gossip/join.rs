@@ -5,12 +5,12 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::gossip::kit::{ME, Node, addr, dead, member, named, packet, sent, standing};
+use crate::gossip::kit::{ME, Node, addr, dead, member, named, packet, sent, state_update};
 use core::time::Duration;
 use pico_core::Machine as _;
 use pico_core::gossip::directory::{Op, Replica};
 use pico_core::gossip::wire::{self, Head, Message, Scope};
-use pico_core::gossip::{Action, Input, Member, Pace, State};
+use pico_core::gossip::{Action, Input, Member, State, Timing};
 use pico_core::id::{AskId, InstanceId};
 use std::collections::BTreeSet;
 
@@ -270,12 +270,12 @@ fn dead_members_are_still_probed_after_many_members_have_left() {
     let mut node = Node::new();
     for instance in 1_000..1_900 {
         let other = named(instance);
-        node.hear(&other, &[Message::Member(other.clone()), standing(&other, State::Left)]);
+        node.hear(&other, &[Message::Member(other.clone()), state_update(&other, State::Left)]);
     }
     let gone = named(2);
     node.hear(&gone, &[Message::Member(gone.clone())]);
     node.hear(&named(3), &[dead(&gone)]);
-    let actions = node.pass(2 * Pace::default().contact);
+    let actions = node.pass(2 * Timing::default().contact);
     let said = sent(&actions, gone.addr);
     assert!(said.iter().any(|said| matches!(said, Message::Ping { .. })), "{said:?}");
 }

@@ -10,8 +10,8 @@
 use bytes::BytesMut;
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::gossip::wire::{self, Envelope, Message, Standing};
-use pico_core::gossip::{Action, Input, Machine, Member, NodeId, Pace, Ring, Settings, State};
+use pico_core::gossip::wire::{self, Envelope, Message, StateUpdate};
+use pico_core::gossip::{Action, Input, Keyring, Machine, Member, NodeId, Settings, State, Timing};
 use pico_core::host::DATAGRAM_MAX;
 use pico_core::id::InstanceId;
 use pico_core::{Instant, Machine as _, Seed};
@@ -51,16 +51,16 @@ impl Node {
         let now = Instant::from_nanos(1_000_000_000);
         let Member { generation, addr, id, .. } = named(ME.0);
         let (cluster, instance, metadata) = ("pico".into(), ME, Vec::new());
-        let pace = Pace::default();
+        let timing = Timing::default();
         let settings = Settings {
             cluster,
-            keys: Ring::default(),
+            keys: Keyring::default(),
             boot: instance,
             generation,
             id,
             addr,
             notes: metadata,
-            pace,
+            pace: timing,
         };
         Self { gossip: Machine::new(now, settings, &Seed::from_u64(1)), now }
     }
@@ -165,9 +165,9 @@ pub fn datagrams(actions: &[Action]) -> usize {
     actions.iter().filter(|action| matches!(action, Action::Datagram { .. })).count()
 }
 
-pub fn standing(of: &Member, state: State) -> Message {
+pub fn state_update(of: &Member, state: State) -> Message {
     let Member { boot: instance, incarnation, .. } = *of;
-    Message::Standing(Standing { boot: instance, incarnation, state, by: instance })
+    Message::Standing(StateUpdate { boot: instance, incarnation, state, by: instance })
 }
 
 /// Builds the message with which a node announces that it has declared `of` dead.

@@ -5,12 +5,12 @@
     reason = "what a test does not expect fails it"
 )]
 
-use crate::gossip::kit::{ME, Node, among, dead, named, sent, standing};
+use crate::gossip::kit::{ME, Node, among, dead, named, sent, state_update};
 use bytes::BytesMut;
 use core::time::Duration;
 use pico_core::Machine as _;
 use pico_core::gossip::directory::Op;
-use pico_core::gossip::wire::{Envelope, Head, Message, Scope, Standing};
+use pico_core::gossip::wire::{Envelope, Head, Message, Scope, StateUpdate};
 use pico_core::gossip::{Action, Input, Member, State};
 use pico_core::id::InstanceId;
 
@@ -30,11 +30,12 @@ fn packets_from_another_cluster_are_counted_and_ignored() {
 fn only_a_member_itself_can_announce_its_leave() {
     let [friend, other] = [named(2), named(3)];
     let mut node = among(&[friend.clone(), other.clone()]);
-    let said = Standing { boot: other.boot, incarnation: 0, state: State::Left, by: friend.boot };
+    let said =
+        StateUpdate { boot: other.boot, incarnation: 0, state: State::Left, by: friend.boot };
     node.hear(&friend, &[Message::Standing(said)]);
     assert_eq!(node.state(3), Some(State::Alive));
     // The member's own announcement is accepted, even if another node relays it.
-    node.hear(&friend, &[standing(&other, State::Left)]);
+    node.hear(&friend, &[state_update(&other, State::Left)]);
     assert_eq!(node.state(3), Some(State::Left));
 }
 
@@ -45,7 +46,7 @@ fn node_refutes_its_death_to_a_peer_that_it_considers_dead() {
     node.hear(&named(3), &[dead(&friend)]);
     let dead = |incarnation| {
         let (instance, by) = (ME, friend.boot);
-        Message::Standing(Standing { boot: instance, incarnation, state: State::Dead, by })
+        Message::Standing(StateUpdate { boot: instance, incarnation, state: State::Dead, by })
     };
     let ping = Message::Ping { seq: 1, target: ME };
     // The node refutes immediately, and does so again when the claim is outdated, because it
@@ -65,7 +66,7 @@ fn node_refutes_its_death_to_a_peer_that_it_considers_dead() {
 fn node_repeats_its_refutation_when_a_live_peer_repeats_a_stale_death() {
     let friends = [named(2), named(3)];
     let mut node = among(&friends);
-    let stale = Standing { boot: ME, incarnation: 0, state: State::Dead, by: InstanceId(2) };
+    let stale = StateUpdate { boot: ME, incarnation: 0, state: State::Dead, by: InstanceId(2) };
     node.hear(&friends[0], &[Message::Standing(stale)]);
     // The refutation has finished spreading, but the accuser missed it and repeats its claim.
     node.pass_among(Duration::from_mins(1), &friends);
@@ -84,7 +85,7 @@ fn member_that_refutes_a_suspicion_stays_alive() {
     let friends = [friend.clone(), one.clone(), other.clone()];
     let mut node = among(&friends);
     for accuser in [&one, &other] {
-        let said = Standing { by: accuser.boot, ..accusation(&friend) };
+        let said = StateUpdate { by: accuser.boot, ..accusation(&friend) };
         node.hear(accuser, &[Message::Standing(said)]);
         assert_eq!(node.state(2), Some(State::Suspect));
     }
@@ -103,7 +104,7 @@ fn relayed_suspicion_does_not_count_as_an_independent_confirmation() {
         let mut node = among(&friends);
         let suspect = Member { state: State::Suspect, ..accused.clone() };
         for one in others {
-            let said = Standing { by: one.boot, ..accusation(accused) };
+            let said = StateUpdate { by: one.boot, ..accusation(accused) };
             let said =
                 if accuse { Message::Standing(said) } else { Message::Member(suspect.clone()) };
             node.hear(one, &[said]);
@@ -117,12 +118,12 @@ fn relayed_suspicion_does_not_count_as_an_independent_confirmation() {
 #[test]
 fn suspicion_of_a_dead_or_departed_member_is_corrected_without_a_loop() {
     let [friend, other] = [named(2), named(3)];
-    let left = standing(&other, State::Left);
+    let left = state_update(&other, State::Left);
     for (gone, state, by) in [(dead(&other), State::Dead, ME), (left, State::Left, other.boot)] {
         let mut node = among(&[friend.clone(), other.clone()]);
         node.hear(&friend, &[gone]);
-        let agreed = Standing { boot: other.boot, incarnation: 0, state, by };
-        let mut answered = |said: Message| standings(&node.hear(&friend, &[said]), &friend);
+        let agreed = StateUpdate { boot: other.boot, incarnation: 0, state, by };
+        let mut answered = |said: Message| state_updates(&node.hear(&friend, &[said]), &friend);
         let suspect = Member { state: State::Suspect, ..other.clone() };
         for said in [Message::Standing(accusation(&other)), Message::Member(suspect)] {
             assert_eq!(answered(said), [agreed]);
@@ -130,13 +131,13 @@ fn suspicion_of_a_dead_or_departed_member_is_corrected_without_a_loop() {
         // Both nodes now agree, so the exchange of messages ends.
         assert_eq!(answered(Message::Standing(agreed)), []);
         // A death with a higher incarnation does not revive the member.
-        let later = Standing { incarnation: 1, state: State::Dead, ..agreed };
+        let later = StateUpdate { incarnation: 1, state: State::Dead, ..agreed };
         answered(Message::Standing(later));
         assert_eq!(node.state(3), Some(state));
-        let mut answered = |said: Message| standings(&node.hear(&friend, &[said]), &friend);
+        let mut answered = |said: Message| state_updates(&node.hear(&friend, &[said]), &friend);
         // A suspicion with a higher incarnation implies that the member has come back since, so the
         // node does not correct it.
-        let risen = Standing { incarnation: 1, ..accusation(&other) };
+        let risen = StateUpdate { incarnation: 1, ..accusation(&other) };
         assert_eq!(answered(Message::Standing(risen)), []);
     }
 }
@@ -147,7 +148,7 @@ fn death_reported_by_a_peer_counts_as_a_refutable_suspicion() {
     let suspect = named(12);
     let agree = |node: &mut Node, by: &Member| {
         let (instance, state) = (suspect.boot, State::Dead);
-        let said = Standing { boot: instance, incarnation: 0, state, by: by.boot };
+        let said = StateUpdate { boot: instance, incarnation: 0, state, by: by.boot };
         node.hear(by, &[Message::Standing(said)]);
     };
     for refuted in [false, true] {
@@ -169,19 +170,19 @@ fn death_reported_by_a_peer_counts_as_a_refutable_suspicion() {
     }
 }
 
-/// Returns the member state reports (`Standing`) that were sent to the member `to`.
-fn standings(actions: &[Action], to: &Member) -> Vec<Standing> {
-    let standing = |one| match one {
+/// Returns the member state reports (`StateUpdate`) that were sent to the member `to`.
+fn state_updates(actions: &[Action], to: &Member) -> Vec<StateUpdate> {
+    let update = |one| match one {
         Message::Standing(one) => Some(one),
         _ => None,
     };
-    sent(actions, to.addr).into_iter().filter_map(standing).collect()
+    sent(actions, to.addr).into_iter().filter_map(update).collect()
 }
 
 /// Builds a report that the member `of` is suspected of having failed.
-fn accusation(of: &Member) -> Standing {
+fn accusation(of: &Member) -> StateUpdate {
     let Member { boot: instance, incarnation, .. } = *of;
-    Standing { boot: instance, incarnation, state: State::Suspect, by: instance }
+    StateUpdate { boot: instance, incarnation, state: State::Suspect, by: instance }
 }
 
 #[test]
@@ -301,7 +302,7 @@ fn suspicion_timeout_shortened_into_the_past_does_not_affect_local_health() {
     node.hear(&suspect, &[Message::Member(suspect.clone())]);
     let accuse = |node: &mut Node, by: &Member| {
         let (instance, incarnation, state) = (suspect.boot, 0, State::Suspect);
-        let said = Standing { boot: instance, incarnation, state, by: by.boot };
+        let said = StateUpdate { boot: instance, incarnation, state, by: by.boot };
         node.hear(by, &[Message::Standing(said)]);
     };
     accuse(&mut node, &friends[0]);
@@ -335,7 +336,7 @@ fn first_update_after_a_quiet_period_is_gossiped_immediately_then_in_rounds() {
     let friends: Vec<Member> = (2..12).map(named).collect();
     let mut node = among(&friends);
     node.pass_among(Duration::from_secs(30), &friends);
-    let gone = standing(&friends[9], State::Left);
+    let gone = state_update(&friends[9], State::Left);
     node.hear(&friends[0], &[gone]);
     assert_eq!(node.state(11), Some(State::Left));
     // Updates are also piggybacked on pings, so count only the datagrams without a ping.

@@ -5,8 +5,8 @@
 use bytes::{Bytes, BytesMut};
 use core::net::SocketAddr;
 use core::time::Duration;
-use pico_core::gossip::wire::{Envelope, Message, Standing};
-use pico_core::gossip::{Action, Input, Machine, Member, NodeId, Pace, Ring, Settings, State};
+use pico_core::gossip::wire::{Envelope, Message, StateUpdate};
+use pico_core::gossip::{Action, Input, Keyring, Machine, Member, NodeId, Settings, State, Timing};
 use pico_core::id::{AskId, InstanceId};
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::choices::Choices;
@@ -28,13 +28,13 @@ fn name(node: usize) -> NodeId {
 fn machine(now: Instant, node: usize) -> Machine {
     let settings = Settings {
         cluster: "pico".into(),
-        keys: Ring::default(),
+        keys: Keyring::default(),
         boot: instance_id(node),
         generation: 10,
         id: name(node),
         addr: addr(node),
         notes: Vec::new(),
-        pace: Pace::default(),
+        pace: Timing::default(),
     };
     Machine::new(now, settings, &Seed::from_u64(u64::try_from(node).unwrap()))
 }
@@ -123,7 +123,7 @@ fn state_only_update_of_a_known_member_acts_like_a_full_record() {
                         highest.clone()
                     };
                 }
-                Message::Standing(Standing { boot: instance, incarnation, state, by })
+                Message::Standing(StateUpdate { boot: instance, incarnation, state, by })
             } else {
                 Message::Member(said.clone())
             };
@@ -284,9 +284,9 @@ fn leaves(count: usize, choices: &mut Choices, ends: &mut [u32; 2]) {
     };
     net.run(Duration::from_secs(5), &mut lost, |net| net.left.is_some());
     let took = net.left.expect("the node eventually leaves").since(begun);
-    let pace = Pace::default();
-    assert!(took <= pace.leave + Duration::from_millis(200), "leaving took {took:?}");
-    let by_ack = took < pace.leave;
+    let timing = Timing::default();
+    assert!(took <= timing.leave + Duration::from_millis(200), "leaving took {took:?}");
+    let by_ack = took < timing.leave;
     for by in 1..count {
         assert!(
             !by_ack || net.held(by) == Some(State::Left),

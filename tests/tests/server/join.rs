@@ -10,7 +10,7 @@
 use crate::server::kit::gossip_settings;
 use bytes::BytesMut;
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
-use pico_core::gossip::{Member, NodeId, Pace, State};
+use pico_core::gossip::{Member, NodeId, State, Timing};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
 use pico_core::id::{AskId, ConnId, InstanceId, WorkerId};
 use pico_core::internal::server::{ToNode, ToWorker};
@@ -281,7 +281,7 @@ fn failed_join_shuts_the_node_down_only_if_abort_is_set() {
     for abort in [false, true] {
         let mut rig = Rig::new(&["name"], abort);
         rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
-        rig.pass(Pace::default().catch_up);
+        rig.pass(Timing::default().catch_up);
         let told = |of: &LogEvent| rig.log_events.iter().any(|(_, event)| event == of);
         assert_eq!(told(&LogEvent::Deserted), abort);
         assert_eq!(told(&LogEvent::Joined { nodes: 1, complete: false }), !abort);
@@ -294,7 +294,7 @@ fn node_that_drains_while_joining_never_reports_ready() {
     let mut rig = Rig::new(&["name"], false);
     rig.resolve(|_| Ok(vec![at("10.0.0.7")]));
     rig.node.handle(rig.now, Input::Letter(Message::drain()));
-    rig.pass(Pace::default().catch_up);
+    rig.pass(Timing::default().catch_up);
     let ready = |event: &LogEvent| matches!(event, LogEvent::Joined { .. });
     assert!(!rig.log_events.iter().any(|(_, event)| ready(event)), "{:?}", rig.log_events);
 }

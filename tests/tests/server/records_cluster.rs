@@ -320,7 +320,7 @@ fn node_without_the_objects_stays_pending_after_its_join_times_out() {
     net.pass(SECOND);
     net.send(1, ToNode::Restore(source.node.records().iter(Kind::RULE).cloned().collect()));
     net.start(2, Some(1));
-    net.pass(gossip::Pace::default().catch_up + SECOND);
+    net.pass(gossip::Timing::default().catch_up + SECOND);
     assert!(net.nodes[&2].snapshot().registry.is_pending);
     assert!(!net.nodes[&1].snapshot().registry.is_pending);
     assert!(!net.ready.contains_key(&2));

@@ -11,7 +11,7 @@ use crate::server::management_kit::{
 use crate::server::mesh::address;
 use crate::server::tcp::{accept, direct};
 use pico_core::Machine as _;
-use pico_core::gossip::{Key, Ring};
+use pico_core::gossip::{Key, Keyring};
 use pico_core::host::{Address, Host as _, Input, Port};
 use pico_core::internal::management::Totals;
 use pico_core::internal::records::Kind;
@@ -190,7 +190,7 @@ fn member(number: u16) -> Rig {
     managed(Rig::among(2, stops_at_once(number)).reconfigured(|node| {
         let membership = node.membership.as_mut().unwrap();
         membership.gossip.addr = address(number);
-        membership.gossip.keys = Ring::from_iter([Key::new([1; 32])]);
+        membership.gossip.keys = Keyring::from_iter([Key::new([1; 32])]);
         membership.join.extend((number == 1).then(|| ("10.0.0.1".into(), 1)));
     }))
 }

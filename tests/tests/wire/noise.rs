@@ -3,15 +3,15 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use bytes::{Buf as _, BytesMut};
-use pico_core::gossip::{Key, Ring};
+use pico_core::gossip::{Key, Keyring};
 use pico_core::host::{self, Port};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Seed};
 use pico_io::transport::stream::{Event, Noise, Session as _, Transport, TransportFactory};
 
 fn transports(key: u8, seed: u64) -> TransportFactory {
-    let ring: Ring = [Key::new([key; 32])].into_iter().collect();
-    TransportFactory::of(&ring, "pico", Seed::from_u64(seed))
+    let keyring: Keyring = [Key::new([key; 32])].into_iter().collect();
+    TransportFactory::of(&keyring, "pico", Seed::from_u64(seed))
 }
 
 fn noise(transport: Transport) -> Noise {
@@ -71,7 +71,7 @@ fn pair() -> (Noise, Noise) {
 
 #[test]
 fn noise_encrypts_only_cluster_traffic_and_only_with_keys() {
-    let mut none = TransportFactory::of(&Ring::default(), "pico", Seed::from_u64(1));
+    let mut none = TransportFactory::of(&Keyring::default(), "pico", Seed::from_u64(1));
     assert!(matches!(none.dialled(host::Transport::Cluster), Transport::Plain));
     assert!(matches!(none.accepted(Port::Gossip), Transport::Plain));
     let mut some = transports(1, 1);

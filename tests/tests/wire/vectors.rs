@@ -3,7 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "what a test does not expect fails it")]
 
 use bytes::BytesMut;
-use pico_core::gossip::{Key, Ring};
+use pico_core::gossip::{Key, Keyring};
 use pico_core::host::{self, Port};
 use pico_core::{Outbox, Rng, Seed};
 use pico_io::transport::stream::{Event, Noise, Session as _, Transport, TransportFactory};
@@ -23,7 +23,7 @@ impl End {
         let seed = Seed::from_u64(2 * case.number + seed);
         let secret = case.bytes(&format!("{role} secret"));
         assert_eq!(drawn(&seed), secret, "the secret generated from the seed of the {role}");
-        let keys: Ring = case.all(&format!("{role} key")).map(key).collect();
+        let keys: Keyring = case.all(&format!("{role} key")).map(key).collect();
         let mut transports = TransportFactory::of(&keys, case.word("cluster"), seed);
         let transport = match role {
             "dialler" => transports.dialled(host::Transport::Cluster),

@@ -2,7 +2,7 @@
 
 use super::jwk;
 use jsonwebtoken::{Algorithm, DecodingKey, DecodingKeyKind, Header, Validation, decode};
-use pico_core::gossip::Ring;
+use pico_core::gossip::Keyring;
 use pico_core::internal::digests::digest;
 use serde_json::{Map, Value, json};
 use std::collections::{BTreeSet, HashSet};
@@ -96,8 +96,8 @@ impl KeySet {
     }
 
     /// Builds a key set from the cluster's own HS256 keys.
-    pub(super) fn own(ring: &Ring) -> Self {
-        let keys = ring.iter().filter_map(|key| DecodingKey::from_secret(key.bytes()).ok());
+    pub(super) fn own(keyring: &Keyring) -> Self {
+        let keys = keyring.iter().filter_map(|key| DecodingKey::from_secret(key.bytes()).ok());
         let keys =
             keys.map(|decoding| Key { id: None, algorithms: vec![Algorithm::HS256], decoding });
         Self { keys: keys.collect(), skipped: Vec::new() }

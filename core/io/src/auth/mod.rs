@@ -34,7 +34,7 @@ use crate::parse::text::read_reloadable;
 use crate::sys::platform::Platform;
 use crate::sys::reload::{Change, Reloaded, read};
 use crate::sys::thread::lock;
-use pico_core::gossip::Ring;
+use pico_core::gossip::Keyring;
 use pico_core::host::Port;
 use pico_core::internal::Principal;
 use pico_core::internal::server::ToVerifier;
@@ -100,7 +100,7 @@ impl AuthPort {
     }
 
     /// Creates a port that accepts tokens signed with `keys` and reads no files.
-    pub fn ready(name: &'static str, port: Port, keys: &Ring) -> Arc<Self> {
+    pub fn ready(name: &'static str, port: Port, keys: &Keyring) -> Arc<Self> {
         let own = Some((KeySet::own(keys).into(), token::audience(name)));
         let policy = Reloaded::fixed(Arc::new(Policy { own, ..Policy::default() }));
         Arc::new(Self { name, port, policy, files: Files::default(), last_poll: Arc::default() })
@@ -226,7 +226,7 @@ impl Files {
         if let Some(file) = self.keys.as_ref().filter(is_used) {
             match read_reloadable(file).and_then(|text| parse_key_file(file, &text)) {
                 Ok(keys) => {
-                    let keys: Ring = keys.into_iter().collect();
+                    let keys: Keyring = keys.into_iter().collect();
                     policy.own = Some((KeySet::own(&keys).into(), token::audience(name)));
                 }
                 Err(why) => wrong.push(format!("keys-file: {why}")),

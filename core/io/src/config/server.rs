@@ -35,7 +35,7 @@ use crate::sys::reload::Reloaded;
 use crate::transport::stream::preface::ProxyProtocol;
 use crate::transport::tls::TlsPort;
 use pico_core::Limits;
-use pico_core::gossip::{self, Pace, Ring};
+use pico_core::gossip::{self, Keyring, Timing};
 use pico_core::host::Port;
 use pico_core::internal::challenges::DNS_CONNECTIONS_MAX;
 use pico_core::internal::server::ErrorPage;
@@ -80,11 +80,11 @@ pub struct Server {
     /// The name of the cluster.
     pub cluster: String,
     /// The keys that encrypt and authenticate traffic between nodes.
-    pub ring: Ring,
+    pub ring: Keyring,
     keys: Vec<gossip::Key>,
     keys_file: Option<PathBuf>,
     /// The source of later keys, if `cluster.keys-file` is set.
-    pub(crate) cluster_keys: Option<Arc<Reloaded<Ring>>>,
+    pub(crate) cluster_keys: Option<Arc<Reloaded<Keyring>>>,
     tls: Tls,
     acme_keys: acme::Unchecked,
     /// The settings for automatic certificates, if they are enabled.
@@ -309,12 +309,12 @@ impl Default for Server {
             gossip_advertised: None,
             join: Vec::new(),
             abort: false,
-            join_timeout: Pace::default().catch_up,
+            join_timeout: Timing::default().catch_up,
             insecure: false,
             named: false,
             workers: u16::try_from(cores.min(WORKERS_DEFAULT_MAX)).unwrap_or(1),
             cluster: "pico".into(),
-            ring: Ring::default(),
+            ring: Keyring::default(),
             keys: Vec::new(),
             keys_file: None,
             cluster_keys: None,

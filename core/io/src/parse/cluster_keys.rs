@@ -2,7 +2,7 @@
 //! key.
 
 use super::secret;
-use pico_core::gossip::{KEYS_MAX, Key, Ring};
+use pico_core::gossip::{KEYS_MAX, Key, Keyring};
 use std::path::Path;
 
 /// Parses a comma-separated list of secret keys.
@@ -44,7 +44,7 @@ pub(crate) fn parse_key_file(file: &Path, text: &str) -> Result<Vec<Key>, String
 }
 
 /// Builds the cluster's key ring. Fails if there are too many keys.
-pub(crate) fn ring(keys: Vec<Key>) -> Result<Ring, String> {
+pub(crate) fn ring(keys: Vec<Key>) -> Result<Keyring, String> {
     if keys.len() > KEYS_MAX {
         return Err(format!("cluster.keys: expected at most {KEYS_MAX} keys; remove unused keys"));
     }

@@ -13,7 +13,7 @@ use crate::sys::reload::POLL_INTERVAL;
 use crate::transport::stream::TransportFactory;
 use crate::transport::tls::{Expiry, Summary, TlsPort, Urgency};
 use pico_core::endpoints::Rules;
-use pico_core::gossip::{Key, Ring};
+use pico_core::gossip::{Key, Keyring};
 use pico_core::host::Address;
 use pico_core::id::WorkerId;
 use pico_core::internal::certificates::{CertificateUpdate, Row};
@@ -71,7 +71,7 @@ pub(super) fn watch(
         }
         if let Some(file) = &cluster_keys {
             let (key, kept) = ("cluster.keys-file", "the previous keys remain in use");
-            let apply = |keys: Ring| {
+            let apply = |keys: Keyring| {
                 let count = keys.len();
                 transports.set_keys(&keys);
                 mailboxes.to_node(cluster_keys_digest(&keys));
@@ -131,7 +131,7 @@ fn endpoints_digest(rules: &Rules) -> ToNode {
     ToNode::Digest("proxy.endpoints-file".into(), rules_digest(rules))
 }
 
-fn cluster_keys_digest(keys: &Ring) -> ToNode {
+fn cluster_keys_digest(keys: &Keyring) -> ToNode {
     let keys: BTreeSet<_> = keys.iter().map(Key::bytes).collect();
     ToNode::Digest("cluster.keys".into(), Some(digest(&serde_json::json!(keys))))
 }

@@ -5,7 +5,7 @@ use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Key, Machine};
 use super::member::State;
 use super::spread::HEADS_PER_MESSAGE;
-use super::wire::{Head, Message, Scope, Standing};
+use super::wire::{Head, Message, Scope, StateUpdate};
 use crate::basics::id::{AskId, InstanceId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
@@ -172,7 +172,7 @@ impl Machine {
                 return true;
             }
             State::Left => {
-                let update = Standing { boot: head.boot, incarnation, state, by: head.boot };
+                let update = StateUpdate { boot: head.boot, incarnation, state, by: head.boot };
                 self.append(reply, &Message::Standing(update));
                 return true;
             }

@@ -2,7 +2,7 @@
 //! does not reach.
 
 use super::dispatch::{PacketBuilder, Source};
-use super::machine::{Action, Key, Machine, Missed};
+use super::machine::{Action, Key, Machine, UnexpectedPeer};
 use super::wire::{self, Message};
 use crate::basics::id::{AskId, InstanceId};
 use crate::basics::time::Instant;
@@ -156,9 +156,9 @@ impl Machine {
     fn check_responder(&mut self, addr: SocketAddr, bytes: &[u8]) {
         let Ok((envelope, _)) = wire::open(bytes) else { return };
         let why = if envelope.cluster != self.settings.cluster {
-            Missed::Stranger(envelope.cluster.into())
+            UnexpectedPeer::Stranger(envelope.cluster.into())
         } else if envelope.from == self.me.boot {
-            Missed::Oneself
+            UnexpectedPeer::Oneself
         } else {
             return;
         };

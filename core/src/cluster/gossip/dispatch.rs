@@ -2,8 +2,8 @@
 
 use super::machine::{Action, Machine};
 use super::member::State;
-use super::seal::{self, Opened, Unopened};
-use super::wire::{self, COUNTER_MAX, Envelope, Message, Messages, Standing};
+use super::seal::{self, DecryptError, Opened};
+use super::wire::{self, COUNTER_MAX, Envelope, Message, Messages, StateUpdate};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::varint::wide;
@@ -104,11 +104,11 @@ impl Machine {
         let Some(seal) = &mut self.seal else { return Some((bytes, true)) };
         match seal.open(&bytes) {
             Ok(Opened { bytes, ours }) => Some((bytes, ours)),
-            Err(Unopened::Replayed) => {
+            Err(DecryptError::Replayed) => {
                 self.counts.replayed += 1;
                 None
             }
-            Err(Unopened::Strange { anyone }) => {
+            Err(DecryptError::Strange { anyone }) => {
                 self.counts.unopened += 1;
                 if anyone && self.unopened.tell(self.now(), QUIET).is_some() {
                     self.act(Action::Unopened(from));
@@ -189,7 +189,7 @@ impl Machine {
                 self.counts.malformed += 1;
             }
             Message::Member(member) => self.handle_member(from, &member, reply),
-            Message::Standing(standing) => self.handle_state_update(from, standing, reply),
+            Message::Standing(update) => self.handle_state_update(from, update, reply),
             Message::Who(instance) => self.handle_member_request(instance, reply),
             Message::Root(hash) => self.handle_digest(from, hash, reply),
             Message::Heads { scope, heads } => self.handle_heads(from, scope, &heads, reply),
@@ -333,7 +333,7 @@ impl Machine {
         let stored = self.members.record_of_instance(packet.to);
         if let Some(stored) = stored.filter(|stored| stored.state >= State::Suspect) {
             let (instance, by) = (packet.to, self.me.boot);
-            let claim = Standing {
+            let claim = StateUpdate {
                 boot: instance,
                 incarnation: stored.incarnation,
                 state: stored.state,

@@ -14,8 +14,7 @@ pub struct Key([u8; 32]);
 /// secret.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("expected 32 bytes in base64 (44 characters) or in hexadecimal (64 digits)")]
-#[doc(alias = "ParseKeyError")]
-pub struct NoKey;
+pub struct ParseKeyError;
 
 impl Key {
     /// Creates a key from raw bytes.
@@ -24,13 +23,13 @@ impl Key {
     }
 
     /// Parses a 32-byte key from padded base64 (RFC 4648, section 4) or hexadecimal.
-    pub fn parse(text: &str) -> Result<Self, NoKey> {
+    pub fn parse(text: &str) -> Result<Self, ParseKeyError> {
         let bytes: Vec<u8> = match text.len() {
-            44 => BASE64.decode(text.as_bytes()).map_err(|_| NoKey)?,
-            64 => HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map_err(|_| NoKey)?,
-            _ => return Err(NoKey),
+            44 => BASE64.decode(text.as_bytes()).map_err(|_| ParseKeyError)?,
+            64 => HEXLOWER_PERMISSIVE.decode(text.as_bytes()).map_err(|_| ParseKeyError)?,
+            _ => return Err(ParseKeyError),
         };
-        bytes.try_into().map(Self).map_err(|_| NoKey)
+        bytes.try_into().map(Self).map_err(|_| ParseKeyError)
     }
 
     /// Returns the raw secret bytes.
@@ -64,14 +63,13 @@ impl fmt::Debug for Key {
 ///
 /// # let old_key = Key::new([1; 32]);
 /// # let new_key = Key::new([2; 32]);
-/// let keys = Ring::from_iter([new_key, old_key]);
+/// let keys = Keyring::from_iter([new_key, old_key]);
 /// assert_eq!(keys.first(), Some(&new_key));
 /// ```
 #[derive(Clone, Default, Debug)]
-#[doc(alias = "Keyring")]
-pub struct Ring(Arc<[Key]>);
+pub struct Keyring(Arc<[Key]>);
 
-impl Ring {
+impl Keyring {
     /// Returns `true` if the keyring has no keys.
     pub fn is_empty(&self) -> bool {
         self.0.is_empty()
@@ -93,7 +91,7 @@ impl Ring {
     }
 }
 
-impl FromIterator<Key> for Ring {
+impl FromIterator<Key> for Keyring {
     fn from_iter<I: IntoIterator<Item = Key>>(keys: I) -> Self {
         Self(keys.into_iter().collect())
     }
@@ -118,14 +116,14 @@ mod tests {
         let short = BASE64.encode(&[1; 31]);
         let long = BASE64.encode(&[1; 33]);
         for wrong in ["", "x", &base64[1..], &hex[1..], &short, &long, &"!".repeat(44)] {
-            assert_eq!(Key::parse(wrong), Err(NoKey), "{wrong}");
+            assert_eq!(Key::parse(wrong), Err(ParseKeyError), "{wrong}");
         }
     }
 
     #[test]
     fn debug_output_omits_key_material() {
-        let ring: Ring = [Key::new([0x41; 32])].into_iter().collect();
-        assert_eq!(format!("{ring:?}"), "Ring([Key(..)])");
-        assert!(!format!("{NoKey}").contains('A'));
+        let keyring: Keyring = [Key::new([0x41; 32])].into_iter().collect();
+        assert_eq!(format!("{keyring:?}"), "Keyring([Key(..)])");
+        assert!(!format!("{ParseKeyError}").contains('A'));
     }
 }

@@ -1,6 +1,6 @@
 //! The gossip state machine of one node.
 
-use super::directory::{Op, Own, Replica, RingLimits};
+use super::directory::{LogWriter, Op, Replica, RingLimits};
 use super::dispatch::GENERATION_MAX;
 use super::join::{JOIN_RETRY, Join};
 use super::member::{METADATA_BYTES_MAX, METADATA_MAX, Member, State};
@@ -9,7 +9,7 @@ use super::probe::Probes;
 use super::replicas::Replicas;
 use super::rumours::Rumours;
 use super::seal::Seal;
-use super::settings::{Pace, Settings};
+use super::settings::{Settings, Timing};
 use super::spread::Spread;
 use super::wire::{CLUSTER_MAX, VERSION};
 use crate::basics::id::{AskId, InstanceId};
@@ -83,7 +83,7 @@ pub enum Action {
         bytes: Bytes,
     },
     /// Send a sync request to another node over TCP, and report the result with
-    /// [`Input::Answered`]. The request times out after [`Pace::consult`], and a later result is
+    /// [`Input::Answered`]. The request times out after [`Timing::consult`], and a later result is
     /// ignored.
     #[doc(alias = "SyncRequest")]
     Consult {
@@ -122,7 +122,7 @@ pub enum Action {
         changes: Vec<Op>,
     },
     /// The initial sync finished, so this node has the cluster's members and endpoints, or it timed
-    /// out after [`Pace::catch_up`].
+    /// out after [`Timing::catch_up`].
     Ready {
         /// `false` if the initial sync timed out.
         complete: bool,
@@ -132,7 +132,7 @@ pub enum Action {
         /// The address that was contacted.
         addr: SocketAddr,
         /// Whether the responder is this node itself or a node of another cluster.
-        why: Missed,
+        why: UnexpectedPeer,
     },
     /// Duplicate node ID: a live process at this address has this node's ID and takes precedence,
     /// so this node must exit.
@@ -149,19 +149,18 @@ pub enum Action {
 /// Why the node at a seed address is not a peer: it is this node itself, or it belongs to another
 /// cluster.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(alias = "UnexpectedPeer")]
-pub enum Missed {
+pub enum UnexpectedPeer {
     /// The address belongs to this node.
     Oneself,
     /// The address belongs to a node of another cluster, whose name is given.
     Stranger(String),
 }
 
-impl From<Missed> for JoinError {
-    fn from(missed: Missed) -> Self {
+impl From<UnexpectedPeer> for JoinError {
+    fn from(missed: UnexpectedPeer) -> Self {
         match missed {
-            Missed::Oneself => Self::Oneself,
-            Missed::Stranger(cluster) => Self::Stranger(cluster),
+            UnexpectedPeer::Oneself => Self::Oneself,
+            UnexpectedPeer::Stranger(cluster) => Self::Stranger(cluster),
         }
     }
 }
@@ -253,7 +252,7 @@ pub struct Machine {
     pub(super) health: u32,
     pub(super) probes: Probes,
     pub(super) rumours: Rumours,
-    pub(super) own: Own,
+    pub(super) own: LogWriter,
     pub(super) replicas: Replicas,
     pub(super) spread: Spread,
     pub(super) syncs: SortedMap<AskId, super::consult::PendingSync>,
@@ -318,7 +317,7 @@ impl Machine {
             health: 0,
             probes: Probes::default(),
             rumours: Rumours::default(),
-            own: Own::new(RingLimits::default()),
+            own: LogWriter::new(RingLimits::default()),
             replicas: Replicas::default(),
             spread: Spread::new(now),
             syncs: SortedMap::new(),
@@ -330,7 +329,7 @@ impl Machine {
             booted: now,
             settings,
         };
-        let Pace { contact, catch_up, .. } = machine.settings.pace;
+        let Timing { contact, catch_up, .. } = machine.settings.pace;
         // Add jitter, so that nodes that start together do not contact seeds in lockstep.
         let part = machine.jitter(contact.min(JOIN_RETRY));
         machine.after(Key::Contact, part);
@@ -339,7 +338,7 @@ impl Machine {
     }
 
     /// Replaces the keys that encrypt datagrams. Encryption is never turned on or off.
-    pub(crate) fn set_keys(&mut self, keys: super::Ring) {
+    pub(crate) fn set_keys(&mut self, keys: super::Keyring) {
         if let Some(seal) = &mut self.seal {
             seal.set_keys(keys);
         }

@@ -16,8 +16,8 @@
 //! Failure detection uses SWIM (Das et al., 2002) with the Lifeguard extensions (Dadgar et al.,
 //! 2018). Each node pings the members in turn. A member that responds neither directly nor through
 //! other members becomes [`Suspect`](State::Suspect), and then [`Dead`](State::Dead) unless it
-//! refutes the suspicion in time. With the [default timing](Pace), a small cluster detects a crash
-//! in about three seconds. [`Action::Member`] reports each change.
+//! refutes the suspicion in time. With the [default timing](Timing), a small cluster detects a
+//! crash in about three seconds. [`Action::Member`] reports each change.
 //!
 //! # The directory
 //!
@@ -92,13 +92,13 @@
 // leaving). The *head* of a log is the sequence number of its last op.
 mod catch_up;
 mod clocks;
+mod collection_sizes;
 mod compare;
 mod consult;
 #[doc(hidden)]
 pub mod directory;
 mod dispatch;
 mod fields;
-mod held;
 mod join;
 mod keys;
 mod machine;
@@ -123,22 +123,22 @@ pub mod wire;
 
 #[doc(inline)]
 pub use directory::Op;
-pub use keys::{Key, NoKey, Ring};
-pub use machine::{Action, CONSULT_MAX, Counts, Input, Machine, Missed};
+pub use keys::{Key, Keyring, ParseKeyError};
+pub use machine::{Action, CONSULT_MAX, Counts, Input, Machine, UnexpectedPeer};
 pub use member::{Member, NodeId, State};
-pub use settings::{Pace, Settings};
+pub use settings::{Settings, Timing};
 pub use view::{Lag, View};
 #[doc(inline)]
 pub use wire::Malformed;
 
 #[doc(hidden)]
 pub use self::{
+    collection_sizes::CollectionSizes,
     dispatch::{GENERATION_MAX, QUIET},
-    held::Held,
     keys::KEYS_MAX,
     machine::HEALTH_MAX,
     member::{METADATA_PROGRAM, Rank},
 };
 
 #[doc(hidden)]
-pub use crate::compat::aliases::NOTE_PROGRAM;
+pub use crate::compat::aliases::{Held, Missed, NOTE_PROGRAM, NoKey, Pace, Ring};

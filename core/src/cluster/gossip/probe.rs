@@ -3,7 +3,7 @@
 use super::dispatch::Source;
 use super::machine::{Key, Machine};
 use super::members::{Known, random_index};
-use super::settings::Pace;
+use super::settings::Timing;
 use super::wire::Message;
 use crate::basics::id::{AskId, InstanceId};
 use crate::basics::prelude::*;
@@ -131,7 +131,7 @@ impl Machine {
     /// it is the only live member, also starts the probe and anti-entropy timers.
     pub(super) fn add_to_round(&mut self, instance: InstanceId) {
         if self.members.live.len() == 1 {
-            let Pace { period, compare, .. } = self.settings.pace;
+            let Timing { period, compare, .. } = self.settings.pace;
             self.after(Key::Period, period);
             self.after(Key::Compare, compare);
         }

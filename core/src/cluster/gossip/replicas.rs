@@ -341,19 +341,19 @@ const OPS_BYTES: usize = 1_000;
 mod tests {
     use super::*;
     use crate::basics::seed::Seed;
-    use crate::cluster::gossip::{Member, NodeId, Pace, Ring, Settings};
+    use crate::cluster::gossip::{Keyring, Member, NodeId, Settings, Timing};
 
     #[test]
     fn replicated_endpoints_per_member_are_bounded() {
         let settings = Settings {
             cluster: "pico".into(),
-            keys: Ring::default(),
+            keys: Keyring::default(),
             boot: InstanceId(1),
             generation: 1,
             id: NodeId::parse(b"node-1").unwrap(),
             addr: ([10, 0, 0, 1], 8003).into(),
             notes: Vec::new(),
-            pace: Pace::default(),
+            pace: Timing::default(),
         };
         let mut machine = Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
         machine.replicas.entries_max = 10;

@@ -38,7 +38,7 @@ impl Rumours {
     }
 
     /// Queues an update about a node. A full record (`Member`) replaces all queued updates about
-    /// that node. Suspicions (`Standing`) that different nodes raised are all kept.
+    /// that node. Suspicions (`StateUpdate`) that different nodes raised are all kept.
     pub(super) fn put(&mut self, now: Instant, about: InstanceId, message: &Message) {
         let accuser = if let Message::Standing(update) = message { Some(update.by) } else { None };
         let dead = matches!(message, Message::Member(update) if update.state == State::Dead);
@@ -129,6 +129,6 @@ pub(super) const RUMOURS_MAX: usize = 16_384;
 /// While filling a datagram, stop after this many queued updates did not fit into the remaining
 /// space. This avoids scanning the whole queue for each datagram.
 const MISSES_MAX: u32 = 8;
-/// The size in bytes of the smallest membership update: a `Standing` message with a small
+/// The size in bytes of the smallest membership update: a `StateUpdate` message with a small
 /// incarnation number.
 const RUMOR_BYTES_MIN: usize = 20;

@@ -4,13 +4,16 @@
 //! node instance derives from its seed. A counter after the prefix makes every nonce unique.
 
 use super::fields::Put as _;
-use super::keys::Ring;
+use super::keys::Keyring;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_map::SortedMap;
 use chacha20poly1305::aead::{Aead as _, Payload};
 use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
+
+#[doc(hidden)]
+pub use crate::compat::aliases::Unopened;
 
 /// The number of bytes that encryption adds to a datagram.
 pub const OVERHEAD: usize = 2 + PREFIX + COUNTER + TAG;
@@ -22,7 +25,7 @@ pub const SEALED: u8 = 2;
 #[derive(Debug)]
 #[doc(alias("Cipher", "encryption"))]
 pub struct Seal {
-    ring: Ring,
+    ring: Keyring,
     cluster: String,
     me: InstanceId,
     /// The nonce of the last datagram sent: a random prefix that is generated at startup, followed
@@ -44,8 +47,7 @@ pub struct Opened {
 
 /// A decryption error: the reason why a datagram was rejected.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(alias = "DecryptError")]
-pub enum Unopened {
+pub enum DecryptError {
     /// The datagram failed authentication. It is unencrypted, uses an unknown key, is meant for
     /// another instance ID or cluster, or was modified in transit.
     Strange {
@@ -60,7 +62,7 @@ pub enum Unopened {
 impl Seal {
     /// Creates the encryption state for the node with instance ID `me` in the named cluster.
     /// Returns `None` if the keyring is empty.
-    pub fn new(ring: &Ring, cluster: &str, me: InstanceId, seed: &Seed) -> Option<Self> {
+    pub fn new(ring: &Keyring, cluster: &str, me: InstanceId, seed: &Seed) -> Option<Self> {
         if ring.is_empty() {
             return None;
         }
@@ -73,10 +75,10 @@ impl Seal {
         Some(Self { ring, cluster, me, nonce, senders: Senders::default() })
     }
 
-    /// Replaces the keys, unless `ring` is empty. The nonce and the replay protection continue.
-    pub(super) fn set_keys(&mut self, ring: Ring) {
-        if !ring.is_empty() {
-            self.ring = ring;
+    /// Replaces the keys, unless `keyring` is empty. The nonce and the replay protection continue.
+    pub(super) fn set_keys(&mut self, keyring: Keyring) {
+        if !keyring.is_empty() {
+            self.ring = keyring;
         }
     }
 
@@ -100,12 +102,12 @@ impl Seal {
     }
 
     /// Decrypts a datagram, trying each key in the keyring, and rejects replays.
-    pub fn open(&mut self, datagram: &[u8]) -> Result<Opened, Unopened> {
-        let strange = Unopened::Strange { anyone: !datagram.starts_with(&[SEALED, 1]) };
+    pub fn open(&mut self, datagram: &[u8]) -> Result<Opened, DecryptError> {
+        let strange = DecryptError::Strange { anyone: !datagram.starts_with(&[SEALED, 1]) };
         let (target, nonce, sealed) = parts(datagram).ok_or(strange)?;
         let (prefix, count) = (sender(&nonce), counter(&nonce));
         if !self.senders.is_new(prefix, count) {
-            return Err(Unopened::Replayed);
+            return Err(DecryptError::Replayed);
         }
         let ours = target == 1;
         let aad = &self.associated(target, if ours { self.me } else { InstanceId(0) });

@@ -1,6 +1,6 @@
 //! Gossip configuration.
 
-use super::keys::Ring;
+use super::keys::Keyring;
 use super::member::{METADATA_PROGRAM, NodeId};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -26,7 +26,7 @@ use crate::basics::prelude::*;
 /// let mut settings = Settings::new(id, instance, "192.0.2.1:8004".parse()?, generation);
 ///
 /// // `secret` is the output of `pico keygen` or `openssl rand -base64 32`.
-/// settings.keys = Ring::from_iter([Key::parse(secret.trim())?]);
+/// settings.keys = Keyring::from_iter([Key::parse(secret.trim())?]);
 /// # Ok::<(), Box<dyn std::error::Error>>(())
 /// ```
 #[derive(Clone, Debug)]
@@ -37,7 +37,7 @@ pub struct Settings {
     /// gossip port can impersonate a member.
     ///
     /// The keys do not protect TCP connections unless the driver encrypts those too.
-    pub keys: Ring,
+    pub keys: Keyring,
     /// This node's instance ID, which must not be 0.
     pub boot: InstanceId,
     /// The node's start time, in milliseconds since the Unix epoch. A time far in the future is
@@ -52,7 +52,7 @@ pub struct Settings {
     /// of at most 64 bytes. Key 1 holds the software version.
     pub notes: alloc::vec::Vec<(u8, Arc<str>)>,
     /// Protocol intervals and timeouts.
-    pub pace: Pace,
+    pub pace: Timing,
 }
 
 impl Settings {
@@ -70,21 +70,20 @@ impl Settings {
     pub fn new(id: NodeId, instance: InstanceId, addr: SocketAddr, generation: u64) -> Self {
         Self {
             cluster: "pico".into(),
-            keys: Ring::default(),
+            keys: Keyring::default(),
             boot: instance,
             generation,
             id,
             addr,
             notes: alloc::vec![(METADATA_PROGRAM, env!("CARGO_PKG_VERSION").into())],
-            pace: Pace::default(),
+            pace: Timing::default(),
         }
     }
 }
 
 /// Gossip timing: intervals and timeouts. All nodes of a cluster should use the same values.
 #[derive(Clone, Debug)]
-#[doc(alias("Timing", "Intervals"))]
-pub struct Pace {
+pub struct Timing {
     /// The interval between probes. A probe can last longer than this, so probes overlap.
     /// Default: 250 ms.
     pub period: Duration,
@@ -119,7 +118,7 @@ pub struct Pace {
     pub push_bytes: usize,
 }
 
-impl Default for Pace {
+impl Default for Timing {
     fn default() -> Self {
         Self {
             period: Duration::from_millis(250),

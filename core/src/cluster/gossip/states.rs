@@ -5,7 +5,7 @@ use super::machine::{Action, HEALTH_MAX, Key, Machine};
 use super::member::{Member, State};
 use super::members::random_index;
 use super::suspicion::{CONFIRMATIONS, Suspicion};
-use super::wire::{COUNTER_MAX, Message, Standing};
+use super::wire::{COUNTER_MAX, Message, StateUpdate};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 
@@ -70,7 +70,7 @@ impl Machine {
     pub(super) fn handle_state_update(
         &mut self,
         from: Source,
-        claim: Standing,
+        claim: StateUpdate,
         reply: &mut PacketBuilder,
     ) {
         if claim.boot == self.me.boot {
@@ -110,7 +110,7 @@ impl Machine {
             let by = if state == State::Left { instance } else { self.me.boot };
             self.append(
                 reply,
-                &Message::Standing(Standing { boot: instance, incarnation: stored, state, by }),
+                &Message::Standing(StateUpdate { boot: instance, incarnation: stored, state, by }),
             );
         }
     }
@@ -236,7 +236,7 @@ impl Machine {
         let until = known.suspicion.get_or_insert_with(begin).until();
         let before = self.members.set(now, instance, incarnation, State::Suspect);
         self.at(Key::Suspicion(instance), until);
-        let claim = Standing { boot: instance, incarnation, state: State::Suspect, by };
+        let claim = StateUpdate { boot: instance, incarnation, state: State::Suspect, by };
         self.broadcast(instance, &Message::Standing(claim));
         if before.is_none() {
             return;

@@ -13,6 +13,9 @@ use crate::basics::varint::{self, Cursor};
 use crate::routing::EndpointId;
 use bytes::{BufMut as _, BytesMut};
 
+#[doc(hidden)]
+pub use crate::compat::aliases::GossipStanding as Standing;
+
 /// The error returned when a node ID or a gossip message cannot be parsed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("malformed gossip data")]
@@ -51,7 +54,7 @@ pub enum Message {
     /// The full record of a member.
     Member(Member),
     /// A state update for a known member (SWIM's alive, suspect and confirm).
-    Standing(Standing),
+    Standing(StateUpdate),
     /// Requests the `Member` record of the node with this instance ID.
     #[doc(alias = "MemberRequest")]
     Who(InstanceId),
@@ -118,8 +121,7 @@ pub enum Message {
 
 /// A state update: one node's claim about the state of a member.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(alias = "StateUpdate")]
-pub struct Standing {
+pub struct StateUpdate {
     /// The member that the update is about.
     pub boot: InstanceId,
     /// The incarnation number to which the update applies.
@@ -287,7 +289,7 @@ impl Message {
             Self::Relay { seq, target, addr } => (3, out.number(*seq).long(target.0).address(addr)),
             Self::Nack { seq } => (4, out.number(*seq)),
             Self::Member(member) => (5, out.member(member)),
-            Self::Standing(Standing { boot: instance, incarnation, state, by }) => {
+            Self::Standing(StateUpdate { boot: instance, incarnation, state, by }) => {
                 (6, out.long(instance.0).number(*incarnation).byte(state.byte()).long(by.0))
             }
             Self::Who(instance) => (7, out.long(instance.0)),
@@ -327,7 +329,7 @@ impl Message {
             },
             4 => Self::Nack { seq: from.number()? },
             5 => Self::Member(member(from)?),
-            6 => Self::Standing(Standing {
+            6 => Self::Standing(StateUpdate {
                 boot: instance_id(from)?,
                 incarnation: counter(from)?,
                 state: state(from)?,

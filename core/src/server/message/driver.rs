@@ -5,7 +5,7 @@ use crate::access::auth::claims::TokenClaims;
 use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::basics::prelude::*;
-use crate::cluster::gossip::Ring;
+use crate::cluster::gossip::Keyring;
 use crate::cluster::history::Delivery;
 use crate::cluster::records::Batch;
 use crate::interface::host::Action;
@@ -88,7 +88,7 @@ impl Message {
     }
 
     /// Replaces the keys of gossip datagrams. A node that has started without keys ignores this.
-    pub const fn set_cluster_keys(keys: Ring) -> Self {
+    pub const fn set_cluster_keys(keys: Keyring) -> Self {
         Self::Node(ToNode::ClusterKeys(keys))
     }
 

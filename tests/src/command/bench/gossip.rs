@@ -90,11 +90,11 @@ impl Scenario {
     /// (e - 1) protocol periods (SWIM, section 3) and suspects it as soon as the probe fails.
     fn theory(self, nodes: usize) -> Option<u64> {
         let Self::Spans(subject) = self else { return None };
-        let pace = gossip::Pace::default();
+        let timing = gossip::Timing::default();
         let n = f64::from(u32::try_from(nodes).ok()?);
         let span = match subject {
-            Subject::Convergence => pace.push.mul_f64(n.log2() + n.ln()),
-            Subject::Suspicion => pace.period.mul_f64(E / (E - 1.0)) + pace.probe,
+            Subject::Convergence => timing.push.mul_f64(n.log2() + n.ln()),
+            Subject::Suspicion => timing.period.mul_f64(E / (E - 1.0)) + timing.probe,
             Subject::Detection | Subject::Heal(_) | Subject::Join(..) | Subject::Churn { .. } => {
                 return None;
             }

@@ -16,7 +16,7 @@ pub use uploader::Uploader;
 use bytes::{Bytes, BytesMut};
 use pico_core::auth::Grant;
 use pico_core::endpoints::PasswordCheck;
-use pico_core::gossip::{self, NodeId, Pace};
+use pico_core::gossip::{self, NodeId, Timing};
 use pico_core::host::{Action, Address, ConnectionInfo, Fault, Host as _, Input, Notice, Port};
 use pico_core::id::{ConnId, ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::admin::Renderer;
@@ -486,13 +486,13 @@ pub fn data(bytes: &[u8], end: bool) -> StreamEvent {
 /// Returns the gossip settings of a node in a cluster without keys.
 pub fn gossip_settings(name: &str, instance: InstanceId, addr: SocketAddr) -> gossip::Settings {
     gossip::Settings {
-        keys: gossip::Ring::default(),
+        keys: gossip::Keyring::default(),
         cluster: "pico".into(),
         boot: instance,
         generation: 1,
         id: NodeId::parse(name.as_bytes()).unwrap(),
         addr,
         notes: Vec::new(),
-        pace: Pace::default(),
+        pace: Timing::default(),
     }
 }

@@ -2,12 +2,12 @@
 
 use crate::parse::cluster_keys::{read_key_file, ring};
 use crate::sys::reload::Reloaded;
-use pico_core::gossip::{Key, Ring};
+use pico_core::gossip::{Key, Keyring};
 use std::path::Path;
 
 /// Loads the keys of `cluster.keys`, followed by those in `cluster.keys-file`. A file without keys
 /// is an error, so a reload never disables encryption.
-pub(super) fn open(fixed: Vec<Key>, file: &Path) -> Result<Reloaded<Ring>, String> {
+pub(super) fn open(fixed: Vec<Key>, file: &Path) -> Result<Reloaded<Keyring>, String> {
     let path = file.to_owned();
     let load = move || ring([fixed.clone(), read_key_file("cluster.keys-file", &path)?].concat());
     // A pipe can be read only once.

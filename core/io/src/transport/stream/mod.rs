@@ -24,7 +24,7 @@ pub use tls::Tls;
 
 use super::tls::{Profile, TlsPort};
 use bytes::{Bytes, BytesMut};
-use pico_core::gossip::Ring;
+use pico_core::gossip::Keyring;
 use pico_core::host::{self, Port};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Outbox, Seed};
@@ -136,7 +136,7 @@ pub struct TransportFactory {
 /// The shared secrets with which the nodes of a cluster authenticate each other.
 #[derive(Clone, Debug)]
 struct Cluster {
-    keys: Ring,
+    keys: Keyring,
     /// The Noise prologue, which contains the cluster name and must match on both sides.
     prologue: Arc<[u8]>,
 }
@@ -159,7 +159,7 @@ impl TransportFactory {
 
     /// Creates a factory for a node of the cluster `name`, using Noise unless `keys` is empty. Each
     /// driver must use a different `seed`.
-    pub fn of(keys: &Ring, name: &str, seed: Seed) -> Self {
+    pub fn of(keys: &Keyring, name: &str, seed: Seed) -> Self {
         let prologue = [PROLOGUE, name.as_bytes()].concat().into();
         let cluster = (!keys.is_empty()).then(|| Cluster { keys: keys.clone(), prologue });
         Self { cluster: cluster.map(RwLock::new).map(Arc::new), seed, ..Self::plain() }
@@ -172,7 +172,7 @@ impl TransportFactory {
 
     /// Replaces the cluster keys for new connections of this factory and its forks. Encryption is
     /// never turned on or off.
-    pub(crate) fn set_keys(&self, keys: &Ring) {
+    pub(crate) fn set_keys(&self, keys: &Keyring) {
         if let Some(cluster) = self.cluster.as_ref().filter(|_| !keys.is_empty()) {
             cluster.write().unwrap_or_else(PoisonError::into_inner).keys = keys.clone();
         }

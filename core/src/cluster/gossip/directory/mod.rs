@@ -5,22 +5,25 @@
 //! prefix of the writer's log, and two replicas can be compared by their last sequence number (the
 //! head).
 //!
-//! This module is independent of time and networking. [`Own`] is the writer's side, [`Replica`] is
-//! a copy of one writer's state, and [`Fetch`] transfers a snapshot to a replica that is too far
-//! behind to catch up from ops. The caller keeps separate state per node instance, because a
-//! restarted node starts a new log.
+//! This module is independent of time and networking. [`LogWriter`] is the writer's side,
+//! [`Replica`] is a copy of one writer's state, and [`Fetch`] transfers a snapshot to a replica
+//! that is too far behind to catch up from ops. The caller keeps separate state per node instance,
+//! because a restarted node starts a new log.
 
 mod fetch;
-mod own;
+mod log_writer;
 mod replica;
 mod ring;
 
 pub use fetch::{Fetch, FetchError, FetchLimits, Step};
-pub use own::Own;
+pub use log_writer::LogWriter;
 pub use replica::{Behind, Gap, Page, Replica};
 pub use ring::RingLimits;
 
 use crate::routing::EndpointId;
+
+#[doc(hidden)]
+pub use crate::compat::aliases::Own;
 
 /// A change to the directory: the new weight with which a member serves an endpoint.
 ///

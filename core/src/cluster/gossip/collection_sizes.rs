@@ -4,19 +4,18 @@ use super::machine::Machine;
 use super::seal::SENDERS_MAX;
 use super::{consult, join, members, probe, rumours, snapshots};
 
-/// Generates [`Held`] from a table. Each row gives a field's docs, its name, its upper bound, and
-/// an expression that reads the current size from `$machine`.
+/// Generates [`CollectionSizes`] from a table. Each row gives a field's docs, its name, its upper
+/// bound, and an expression that reads the current size from `$machine`.
 macro_rules! held {
     ($machine:ident: $($(#[$doc:meta])* $kind:ident <= $most:expr, $count:expr;)*) => {
         /// The size of each collection in the gossip state. No input can push a size above its
         /// bound in [`MOST`](Self::MOST).
         #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-        #[doc(alias = "CollectionSizes")]
-        pub struct Held {
+        pub struct CollectionSizes {
             $($(#[$doc])* pub $kind: usize,)*
         }
 
-        impl Held {
+        impl CollectionSizes {
             /// The upper bound of each collection.
             pub const MOST: Self = Self { $($kind: $most,)* };
 
@@ -29,9 +28,9 @@ macro_rules! held {
         impl Machine {
             /// Returns the size of each collection, so that tests can check that memory is bounded.
             #[doc(hidden)]
-            pub fn held(&self) -> Held {
+            pub fn held(&self) -> CollectionSizes {
                 let $machine = self;
-                Held { $($kind: $count,)* }
+                CollectionSizes { $($kind: $count,)* }
             }
         }
     };
@@ -78,7 +77,7 @@ held! { node:
         node.timers.len();
 }
 
-impl Held {
+impl CollectionSizes {
     /// Returns the name and size of the first collection that exceeds its bound in `most`.
     pub fn beyond(&self, most: &Self) -> Option<(&'static str, usize)> {
         let mut all = self.parts().into_iter().zip(most.parts());

@@ -13,15 +13,14 @@ use core::ops::Range;
 /// appends an op for each weight that differs from the log. Changes that cancel out between two
 /// commits produce no ops. The caller chooses how often to commit.
 #[derive(Clone, Debug)]
-#[doc(alias = "LogWriter")]
-pub struct Own {
+pub struct LogWriter {
     log: Replica,
     /// The endpoint weights that changed since the last commit. Each differs from the endpoint's
     /// weight in the log.
     pending: SortedMap<EndpointId, u8>,
 }
 
-impl Own {
+impl LogWriter {
     /// Creates a writer with an empty log.
     pub fn new(limits: RingLimits) -> Self {
         Self { log: Replica::new(limits), pending: SortedMap::new() }
