@@ -2,7 +2,7 @@
 //! crashed. The network is a queue in memory, and time is virtual.
 
 use pico_core::gossip::{self, Action, Input, Key, Keyring, NodeId, Op, Settings, State};
-use pico_core::id::{AskId, InstanceId};
+use pico_core::id::{InstanceId, QueryId};
 use pico_core::routing::{RouteChange, RouteKey, Routes, Target, Upstream};
 use pico_core::{Instant, Machine as _, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -60,7 +60,7 @@ struct Network {
     /// The inputs to deliver, each with its destination.
     inputs: VecDeque<(SocketAddr, Input)>,
     /// The open "TCP connections", each with the requester's address and request ID.
-    connections: BTreeMap<AskId, (SocketAddr, AskId)>,
+    connections: BTreeMap<QueryId, (SocketAddr, QueryId)>,
     last_connection: u64,
 }
 
@@ -120,7 +120,7 @@ impl Network {
                 Action::Consult { ask, addr, bytes, .. } if self.nodes.contains_key(&addr) => {
                     // Two requesters can use the same ID, so the receiving side assigns its own.
                     self.last_connection += 1;
-                    let connection = AskId(self.last_connection);
+                    let connection = QueryId(self.last_connection);
                     self.connections.insert(connection, (from, ask));
                     self.inputs.push_back((addr, Input::Asked { ask: connection, bytes }));
                 }

@@ -11,7 +11,7 @@ use crate::interface::host::{Action, Address, App, Input, Io};
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::server as http1;
 use crate::proxy::answer::{self, Reply};
-use crate::proxy::exposition::{About, Format, Written, negotiate_format};
+use crate::proxy::exposition::{BuildInfo, Format, RenderedPage, negotiate_format};
 use http::Method;
 
 /// The state machine of an agent's admin port.
@@ -33,9 +33,9 @@ pub struct AdminOptions {
     /// If set, `/metrics` accepts only IP addresses, `localhost` and these names in `Host`.
     pub hosts: Option<Vec<String>>,
     /// Facts about the process, for the metrics.
-    pub about: About,
+    pub about: BuildInfo,
     /// Formats the metrics.
-    pub render: fn(&About, &Status, Format) -> Written,
+    pub render: fn(&BuildInfo, &Status, Format) -> RenderedPage,
 }
 
 /// What the admin port knows about a worker.

@@ -8,7 +8,7 @@ use super::listeners::ListenerKey;
 use super::message::Message;
 use super::settings::socket_of;
 use super::tunnels::Slot;
-use crate::basics::id::AskId;
+use crate::basics::id::QueryId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -23,7 +23,7 @@ pub(super) struct Names {
     /// The number of calls to [`Names::add`] so far, which is the ID of the next new entry.
     added: u64,
     /// The lookups in progress.
-    lookups: SortedMap<AskId, NameId>,
+    lookups: SortedMap<QueryId, NameId>,
     asks: u64,
     /// The timeout of a lookup for a name that has no addresses yet.
     timeout: Duration,
@@ -98,7 +98,7 @@ enum Lookup {
     /// The name is refreshed at this time, if it is still in use.
     Scheduled(Instant),
     /// A lookup is in progress, and fails at this time.
-    Running(AskId, Instant),
+    Running(QueryId, Instant),
 }
 
 impl Names {
@@ -199,7 +199,7 @@ impl Names {
     pub(super) fn answered(
         &mut self,
         now: Instant,
-        ask: AskId,
+        ask: QueryId,
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> Option<Answer> {
         let id = self.lookups.remove(&ask)?;
@@ -294,7 +294,7 @@ impl Names {
     }
 
     fn start(&mut self, now: Instant, id: NameId) -> Action<Message> {
-        let (ask, timeout) = (AskId(self.asks), self.timeout);
+        let (ask, timeout) = (QueryId(self.asks), self.timeout);
         self.asks += 1;
         self.lookups.insert(ask, id);
         let name = self.name_mut(id);

@@ -2,7 +2,7 @@
 //! reused.
 
 #[doc(hidden)]
-pub use crate::compat::aliases::Boot;
+pub use crate::compat::aliases::{AskId, Boot};
 
 /// Identifies a connection within one host (a worker or an agent).
 ///
@@ -170,9 +170,8 @@ impl<T> Default for ConnMap<T> {
 pub struct StreamId(pub u64);
 
 /// Correlates an asynchronous request to the driver, such as a DNS lookup, with its response.
-#[doc(alias = "QueryId")]
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub struct AskId(pub u64);
+pub struct QueryId(pub u64);
 
 /// A node's instance ID: a random number generated each time the process starts.
 ///

@@ -2,6 +2,7 @@
 
 pub use crate::access::auth::TokenName as RevokedName;
 pub use crate::basics::id::InstanceId as Boot;
+pub use crate::basics::id::QueryId as AskId;
 pub use crate::basics::machine::Driver as Turn;
 pub use crate::basics::machine::drive as settle;
 pub use crate::basics::seed::Rng as Dice;
@@ -32,6 +33,10 @@ pub use crate::routing::Target as Place;
 pub use crate::server::Counters as Tally;
 pub use crate::server::LinkCounters as LinkTally;
 pub use crate::server::PortCounters as PortTally;
+pub use crate::server::status::BuildInfo as About;
+pub use crate::server::status::GossipStatus as GossipNumbers;
+pub use crate::server::status::NodeStatus as Numbers;
+pub use crate::server::status::RenderedPage as Written;
 
 /// The former name of [`crate::host::Interest`].
 #[deprecated(note = "renamed to `Interest`")]

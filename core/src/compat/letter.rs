@@ -4,7 +4,7 @@ use super::quotas::{Ruling, Usage};
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Grant, Revocation, Token};
 use crate::access::endpoints::EndpointRules;
-use crate::basics::id::{AskId, ConnId, InstanceId, WorkerId};
+use crate::basics::id::{ConnId, InstanceId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Address, Port};
@@ -160,7 +160,7 @@ pub enum Letter {
     Inquire(Box<Inquiry>),
     /// One worker's or the control plane's part of a status query's result, sent to the worker that
     /// assembles the response.
-    Reported(AskId, Box<Part>),
+    Reported(QueryId, Box<Part>),
     /// Control plane to workers: the readiness that the admin port reports.
     Ready(bool),
     /// Start a graceful shutdown. Sent from `pico-shell` to the control plane, which forwards it to

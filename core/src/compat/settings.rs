@@ -9,7 +9,7 @@ use crate::interface::host::Port;
 use crate::routing::PublicUrl;
 use crate::server::admin::Renderer;
 use crate::server::config::{NodeConfig, Rebalance};
-use crate::server::status::{About, Write};
+use crate::server::status::{BuildInfo, Write};
 use ipnet::IpNet;
 
 /// The settings that a node had in 0.1.1. Use [`NodeConfig`] in new code.
@@ -47,7 +47,7 @@ pub struct Settings {
     /// Whether to forward the client certificate to services in the `Client-Cert` header.
     pub client_cert: bool,
     /// The version, runtime and start time of the running program.
-    pub about: About,
+    pub about: BuildInfo,
     /// The function that renders admin pages, metrics and status reports. If `None`, the admin port
     /// serves only health and readiness.
     pub write: Option<Write>,

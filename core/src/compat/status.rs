@@ -6,7 +6,7 @@
 
 use super::letter::Letter;
 use super::status_types::{Inquiry, NodePart, Part, Report};
-use crate::basics::id::{AskId, WorkerId};
+use crate::basics::id::{QueryId, WorkerId};
 use crate::basics::machine::Machine;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -25,7 +25,7 @@ use crate::server::worker::Worker;
 /// The queries for which a released worker is collecting parts.
 #[derive(Debug)]
 pub(super) struct Collector {
-    open: BTreeMap<AskId, (StatusQuery, Instant)>,
+    open: BTreeMap<QueryId, (StatusQuery, Instant)>,
     worker_counters: WorkerCounters,
     replies: VecDeque<Action<Letter>>,
     settings: Arc<Settings>,
@@ -96,7 +96,7 @@ impl Collector {
     }
 
     /// Adds a part, and returns the response if the query is complete.
-    fn add(&mut self, ask: AskId, part: Part) -> Option<Response> {
+    fn add(&mut self, ask: QueryId, part: Part) -> Option<Response> {
         let (query, _) = self.open.get_mut(&ask)?;
         match part {
             Part::Worker(worker, part) => query.workers.extend([(worker, part.into())]),
@@ -109,7 +109,7 @@ impl Collector {
     }
 }
 
-fn respond(worker: &mut Worker, now: Instant, ask: AskId, response: Response) {
+fn respond(worker: &mut Worker, now: Instant, ask: QueryId, response: Response) {
     worker.handle(now, Input::Letter(Message::Worker(ToWorker::AdminResponse(ask, response))));
 }
 
@@ -163,6 +163,6 @@ fn inquire(to: Address, request: &Request) -> Option<Action<Letter>> {
     Some(Action::Letter { to, letter: Letter::Inquire(Box::new(Inquiry { by, ask, query, node })) })
 }
 
-fn report(to: WorkerId, ask: AskId, part: Part) -> Action<Letter> {
+fn report(to: WorkerId, ask: QueryId, part: Part) -> Action<Letter> {
     Action::Letter { to: Address::Worker(to), letter: Letter::Reported(ask, Box::new(part)) }
 }

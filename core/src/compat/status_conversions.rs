@@ -16,11 +16,11 @@ use crate::server::status::entries::{
 use crate::server::status::report::{
     AdminPage, ControlPlaneData, ControlPlaneMetrics, Render, StatusReport, WorkerData,
 };
-use crate::server::status::{Listing, Written};
+use crate::server::status::{Listing, RenderedPage};
 
 impl AdminPage<'_> {
     /// Renders the page with a function that takes the released form.
-    pub(crate) fn render_released(self, write: Write) -> Written {
+    pub(crate) fn render_released(self, write: Write) -> RenderedPage {
         match self {
             Self::Home => write(Page::Home),
             Self::Script => write(Page::Script),
@@ -35,7 +35,11 @@ impl Page<'_> {
     /// Renders the page with a function that takes the current form. A page of metrics also
     /// includes `metrics`.
     #[doc(hidden)]
-    pub fn render_with(self, render: Render, metrics: Option<&ControlPlaneMetrics>) -> Written {
+    pub fn render_with(
+        self,
+        render: Render,
+        metrics: Option<&ControlPlaneMetrics>,
+    ) -> RenderedPage {
         match self {
             Self::Home => render(AdminPage::Home),
             Self::Script => render(AdminPage::Script),

@@ -1,13 +1,15 @@
 //! The released results of status queries. The `status_conversions` module converts them.
 
 use crate::access::auth::Revocation;
-use crate::basics::id::{AskId, InstanceId, WorkerId};
+use crate::basics::id::{InstanceId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::gossip::State;
 use crate::protocols::rpc::Identity;
 use crate::routing::{EndpointId, PeerHealth};
-use crate::server::status::{Format, Listing, Metrics, Numbers, Query, ShortcutKind, Written};
+use crate::server::status::{
+    Format, Listing, Metrics, NodeStatus, Query, RenderedPage, ShortcutKind,
+};
 use crate::server::{Counters, LinkState};
 
 /// A status query in progress, as a worker sends it to the control plane and the other workers.
@@ -17,7 +19,7 @@ pub struct Inquiry {
     /// The worker that received the query and assembles the result.
     pub by: WorkerId,
     /// The ID that this worker assigned to the query.
-    pub ask: AskId,
+    pub ask: QueryId,
     /// The operator's query.
     pub query: Query,
     /// The name of the node to query, or `None` for the node that received the query.
@@ -56,7 +58,7 @@ pub enum WorkerPart {
 #[derive(Clone, Debug)]
 pub enum NodePart {
     /// Node-wide values for the metrics.
-    Numbers(Box<Numbers>),
+    Numbers(Box<NodeStatus>),
     /// One page of the cluster's nodes.
     Nodes(Listing<NodeRow>),
     /// One page of the endpoints.
@@ -64,7 +66,7 @@ pub enum NodePart {
     /// The details of one endpoint, or `None` if it has no upstream.
     Endpoint(Option<EndpointReport>),
     /// The gossip status.
-    Gossip(Box<Numbers>),
+    Gossip(Box<NodeStatus>),
     /// One page of the active revocations.
     Revocations(Listing<Revocation>),
     /// The query needs data only from workers.
@@ -174,7 +176,7 @@ pub enum Report {
     /// One page of this node's agent tunnels.
     Tunnels(Listing<TunnelRow>),
     /// The gossip status.
-    Gossip(Box<Numbers>),
+    Gossip(Box<NodeStatus>),
     /// One page of the active revocations.
     Revocations(Listing<Revocation>),
     /// The revocation that was applied, and the number of this node's tunnels that it closes.
@@ -199,4 +201,4 @@ pub enum Page<'a> {
 /// A pure function that renders an admin page. The shell supplies it, so the core contains no
 /// output formats.
 #[doc(alias = "Renderer")]
-pub type Write = fn(Page<'_>) -> Written;
+pub type Write = fn(Page<'_>) -> RenderedPage;

@@ -45,7 +45,7 @@ pub use notice::{ConnectionInfo, HandshakeFailure, Notice};
 pub use port_change::PortChange;
 pub use socket_options::SocketOptions;
 
-use crate::basics::id::{AskId, ConnId};
+use crate::basics::id::{ConnId, QueryId};
 use crate::basics::machine::Machine;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -267,7 +267,7 @@ pub enum Input<L> {
     /// The DNS lookup requested by an [`Action::Resolve`] completed.
     Resolved {
         /// The ID of the lookup.
-        ask: AskId,
+        ask: QueryId,
         /// The resolved addresses, or the cause of the failure. An `Ok` list is never empty.
         result: Result<Vec<SocketAddr>, Fault>,
     },
@@ -304,7 +304,7 @@ pub enum Action<L> {
     /// Perform a DNS lookup. The driver responds with [`Input::Resolved`].
     Resolve {
         /// The ID of the lookup, which the response repeats.
-        ask: AskId,
+        ask: QueryId,
         /// A host name or an IP address. A name that starts with `_` is a service name, and is
         /// resolved to hosts and ports through its SRV records (RFC 2782).
         host: String,

@@ -3,7 +3,7 @@
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, ResponseHead};
-use crate::proxy::exposition::Written;
+use crate::proxy::exposition::RenderedPage;
 use core::fmt::Display;
 use http::StatusCode;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
@@ -74,7 +74,7 @@ pub(crate) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -
 pub(crate) type Reply = (ResponseHead, BytesMut);
 
 /// Builds an admin port response. Its Content Security Policy only allows resources from that port.
-pub(crate) fn page(written: &Written) -> Reply {
+pub(crate) fn page(written: &RenderedPage) -> Reply {
     let mut fields = Fields::with_capacity(6, 320);
     fields.push(b"content-type", written.kind.as_bytes());
     fields.push(b"cache-control", b"no-store");

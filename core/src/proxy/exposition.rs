@@ -5,8 +5,7 @@ use bytes::Bytes;
 
 /// Information about the running program.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[doc(alias = "BuildInfo")]
-pub struct About {
+pub struct BuildInfo {
     /// The program's version.
     pub version: &'static str,
     /// The name of the async runtime that the program uses.
@@ -15,7 +14,7 @@ pub struct About {
     pub started_ms: u64,
 }
 
-impl Default for About {
+impl Default for BuildInfo {
     fn default() -> Self {
         Self { version: env!("CARGO_PKG_VERSION"), runtime: "", started_ms: 0 }
     }
@@ -58,8 +57,7 @@ pub(crate) fn negotiate_format(head: &RequestHead) -> Format {
 
 /// A rendered admin page.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(alias = "RenderedPage")]
-pub struct Written {
+pub struct RenderedPage {
     /// The media type for the `Content-Type` header.
     pub kind: &'static str,
     /// The response body.

@@ -5,7 +5,7 @@ mod proxies;
 use super::admin::Renderer;
 use super::certificates::Row;
 use super::node::Membership;
-use super::status::About;
+use super::status::BuildInfo;
 use super::stored_state::StoredState;
 use crate::access::endpoints::Rules;
 use crate::access::quotas::Quotas;
@@ -127,7 +127,7 @@ pub struct NodeConfig {
     pub membership: Option<Membership>,
     /// The version, runtime and start time of the running program.
     #[doc(hidden)]
-    pub build_info: About,
+    pub build_info: BuildInfo,
     /// Whether the node enforces managed objects, for which the driver must deliver all messages.
     #[doc(hidden)]
     pub management: bool,
@@ -185,7 +185,7 @@ impl NodeConfig {
         Self {
             node_id: gossip.id.to_string(),
             instance_id: gossip.boot,
-            build_info: About { started_ms: gossip.generation, ..About::default() },
+            build_info: BuildInfo { started_ms: gossip.generation, ..BuildInfo::default() },
             admin_hosts: Some(Vec::new()),
             check_gossip_host: gossip.addr.ip().to_canonical().is_loopback(),
             via: false,
@@ -232,7 +232,7 @@ impl NodeConfig {
             node_id: "pico".into(),
             instance_id: InstanceId(0),
             membership: None,
-            build_info: About::default(),
+            build_info: BuildInfo::default(),
             management: false,
             history: None,
             renderer: Renderer::Released(None),

@@ -18,7 +18,7 @@ use crate::access::endpoints::Rules;
 use crate::access::endpoints::passwords::PasswordResult;
 use crate::access::login::Identity;
 use crate::access::quotas::{QuotaDecision, QuotaRequest, RateKey, RateReceipt};
-use crate::basics::id::{AskId, ConnId, InstanceId, WorkerId};
+use crate::basics::id::{ConnId, InstanceId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::Keyring;
@@ -346,7 +346,7 @@ pub enum ToWorker {
     /// keep their previous values.
     UnusableFiles(u64),
     /// The response to a [`ToNode::AdminRequest`].
-    AdminResponse(AskId, Response),
+    AdminResponse(QueryId, Response),
     /// Requests the worker's part of the query with this ID.
     Gather(u64, Arc<Request>),
     /// The readiness that the admin port reports.

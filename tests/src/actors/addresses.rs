@@ -3,7 +3,7 @@
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Instant;
-use pico_core::id::AskId;
+use pico_core::id::QueryId;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A client's record of addresses that recently timed out.
@@ -17,9 +17,9 @@ pub(super) struct Addresses {
 
 impl Addresses {
     /// Returns the ID for the next DNS lookup.
-    pub(super) const fn ask(&mut self) -> AskId {
+    pub(super) const fn ask(&mut self) -> QueryId {
         self.dials += 1;
-        AskId(self.dials)
+        QueryId(self.dials)
     }
 
     /// Returns the addresses in the order to try them. The first address rotates between calls.

@@ -163,7 +163,7 @@ mod tests {
         let stream = "Received { conn: ConnId(3), gossip: InstanceId(7) says joining }";
         assert_eq!(describe(stream), "receives on a stream: InstanceId(7) says joining");
         let numbers =
-            "Letter { to: Node, letter: Numbers { gossip: Some(GossipNumbers { a: 1 }) } }";
+            "Letter { to: Node, letter: Numbers { gossip: Some(GossipStatus { a: 1 }) } }";
         assert_eq!(describe_gossip(numbers), None);
     }
 }

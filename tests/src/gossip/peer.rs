@@ -4,7 +4,7 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use core::net::SocketAddr;
 use pico_core::gossip::{Action, CONSULT_MAX, Input, Machine as Gossip, State, Timing};
 use pico_core::host::{self, Host};
-use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, InstanceId, Side};
+use pico_core::id::{ConnId, ConnIds, ConnMap, InstanceId, QueryId, Side};
 use pico_core::log_event::LogEvent;
 use pico_core::routing::EndpointId;
 use pico_core::{Instant, Machine, Outbox};
@@ -52,7 +52,7 @@ pub struct Peer {
     conns: ConnMap<SyncConn>,
     ids: ConnIds,
     asks: u64,
-    asked: BTreeMap<AskId, ConnId>,
+    asked: BTreeMap<QueryId, ConnId>,
     /// Deadlines of outgoing sync requests, earliest first.
     due: VecDeque<(Instant, ConnId)>,
     actions: VecDeque<host::Action<Order>>,
@@ -69,7 +69,7 @@ struct SyncConn {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Role {
     /// This peer sent a sync request and waits for the response.
-    Requester(AskId),
+    Requester(QueryId),
     /// This peer accepted the connection and waits for a sync request.
     Responder,
     /// The sync request or response has arrived, and the connection only waits to be closed.
@@ -153,7 +153,7 @@ impl Peer {
         self.told.push((self.now, told));
     }
 
-    fn ask(&mut self, ask: AskId, to: SocketAddr, bytes: &[u8]) {
+    fn ask(&mut self, ask: QueryId, to: SocketAddr, bytes: &[u8]) {
         let conn = self.ids.issue();
         self.insert(conn, Role::Requester(ask));
         self.due.push_back((self.now + Timing::default().consult, conn));
@@ -196,7 +196,7 @@ impl Peer {
 
     fn answer(&mut self, now: Instant, conn: ConnId, bytes: Bytes) {
         self.asks += 1;
-        let ask = AskId(self.asks);
+        let ask = QueryId(self.asks);
         self.asked.insert(ask, conn);
         self.gossip.handle(now, Input::Asked { ask, bytes });
     }

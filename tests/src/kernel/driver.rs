@@ -13,7 +13,7 @@ use core::any::Any;
 use core::fmt::Debug;
 use core::net::SocketAddr;
 use pico_core::host::{Address, Fault, Host, Input, Notice, Port};
-use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side};
+use pico_core::id::{ConnId, ConnIds, ConnMap, QueryId, Side};
 use pico_core::{Instant, Outbox, UnixTime, drive};
 use pico_io::driver::ready::Token;
 use pico_io::driver::sockets::scheduler::{BURST, Scheduler, Slot};
@@ -92,7 +92,7 @@ pub(super) enum Line {
 pub(super) enum Delivery {
     Dialled(DialOutcome),
     Incoming(Incoming),
-    Resolved { ask: AskId, result: Result<Vec<SocketAddr>, Fault>, cause: u64 },
+    Resolved { ask: QueryId, result: Result<Vec<SocketAddr>, Fault>, cause: u64 },
     Letter(Box<dyn Any>, u64),
     Notice(Notice),
     Datagram(Datagram),

@@ -14,7 +14,7 @@ use core::fmt::Debug;
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::host::{self, Action, Address, DATAGRAM_MAX, Fault, Host, Input};
-use pico_core::id::{AskId, ConnId};
+use pico_core::id::{ConnId, QueryId};
 use pico_core::log_event::HandshakeError;
 use pico_core::{Driver, Instant, Outbox};
 use pico_io::driver::ready::Token;
@@ -329,7 +329,7 @@ impl<L: Debug + 'static> DriverTurn<'_, L> {
         self.sockets.conns.insert(conn, held);
     }
 
-    fn resolve(&mut self, ask: AskId, host: &str, port: u16) {
+    fn resolve(&mut self, ask: QueryId, host: &str, port: u16) {
         let delay = self.sockets.rng.span(Duration::ZERO, LOOKUP_MAX);
         if let Ok(ip) = host.parse() {
             let result = Ok(vec![SocketAddr::new(ip, port)]);

@@ -17,7 +17,7 @@ use pico_core::agent::{
 use pico_core::endpoints::PasswordCheck;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
-use pico_core::id::{AskId, ConnId, InstanceId, WorkerId};
+use pico_core::id::{ConnId, InstanceId, QueryId, WorkerId};
 use pico_core::internal::capture::{CaptureOptions, Replay, ReplayIds};
 use pico_core::rpc::{Identity, Role};
 use pico_core::{Instant, Limits, Machine as _, Outbox, Seed};
@@ -34,7 +34,7 @@ pub struct Agent {
     conns: Vec<Conn>,
     /// Connection attempts that are still pending.
     dials: VecDeque<(ConnId, SocketAddr)>,
-    lookups: VecDeque<(AskId, u16)>,
+    lookups: VecDeque<(QueryId, u16)>,
     /// Password checks that have not been answered.
     checks: VecDeque<PasswordCheck>,
     /// The number of captured batches since the last acknowledgment.

@@ -12,7 +12,7 @@ use core::net::{Ipv4Addr, SocketAddr};
 use core::time::Duration;
 use pico_core::agent::Server;
 use pico_core::host::{Action, Fault, Host as _, Input, Port, Transport};
-use pico_core::id::{AskId, ConnId, ConnIds, Side};
+use pico_core::id::{ConnId, ConnIds, QueryId, Side};
 use pico_core::internal::forward::{Forwarder as Machine, Message, Options};
 use pico_core::internal::resume::Budget;
 use pico_core::{Instant, Limits, Outbox, Seed};
@@ -23,7 +23,7 @@ use std::sync::Arc;
 #[derive(Debug)]
 pub struct Forward {
     ids: ConnIds,
-    lookups: VecDeque<AskId>,
+    lookups: VecDeque<QueryId>,
     dials: VecDeque<ConnId>,
     clients: Vec<ConnId>,
     /// The connections to the node, each with the bytes written until the node responds.

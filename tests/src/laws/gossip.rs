@@ -14,7 +14,7 @@ use pico_core::gossip::{
     Settings, State, Timing,
 };
 use pico_core::host::DATAGRAM_MAX;
-use pico_core::id::{AskId, InstanceId};
+use pico_core::id::{InstanceId, QueryId};
 use pico_core::routing::EndpointId;
 use pico_core::{Instant, Outbox, Seed};
 use std::collections::{BTreeMap, VecDeque};
@@ -23,9 +23,9 @@ use std::collections::{BTreeMap, VecDeque};
 #[derive(Default, Debug)]
 pub struct Gossip {
     /// Outgoing sync requests that are still pending.
-    consults: VecDeque<(AskId, InstanceId)>,
+    consults: VecDeque<(QueryId, InstanceId)>,
     /// Incoming sync requests that the machine has not answered yet.
-    asked: Vec<AskId>,
+    asked: Vec<QueryId>,
     asks: u64,
     /// The pings that the machine has sent: sequence number, target and address.
     pings: VecDeque<(u64, InstanceId, SocketAddr)>,
@@ -238,11 +238,11 @@ impl Gossip {
 
     fn ask(&mut self, bytes: &[u8]) -> Input {
         self.asks += 1;
-        self.asked.push(AskId(self.asks));
-        Input::Asked { ask: AskId(self.asks), bytes: Bytes::copy_from_slice(bytes) }
+        self.asked.push(QueryId(self.asks));
+        Input::Asked { ask: QueryId(self.asks), bytes: Bytes::copy_from_slice(bytes) }
     }
 
-    fn consult(&mut self, which: usize) -> Option<(AskId, InstanceId)> {
+    fn consult(&mut self, which: usize) -> Option<(QueryId, InstanceId)> {
         self.consults.remove(which.checked_rem(self.consults.len())?)
     }
 

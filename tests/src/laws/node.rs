@@ -16,7 +16,7 @@ use pico_core::gossip::wire::{Envelope, Message as GossipMessage, open};
 use pico_core::gossip::{self, NodeId, Timing};
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Address, DATAGRAM_MAX, Fault, Host as _, Input, Port};
-use pico_core::id::{AskId, ConnId, ConnIds, InstanceId, Side, WorkerId};
+use pico_core::id::{ConnId, ConnIds, InstanceId, QueryId, Side, WorkerId};
 use pico_core::internal::revocations::Index;
 use pico_core::internal::server::{PendingCall, ToNode, ToVerifier, ToWorker};
 use pico_core::node::{ControlPlane as Machine, Message, NodeConfig};
@@ -38,7 +38,7 @@ pub struct Node {
     /// Open connections for outgoing sync requests.
     consults: Vec<(ConnId, SocketAddr)>,
     /// Pending DNS lookups.
-    lookups: VecDeque<AskId>,
+    lookups: VecDeque<QueryId>,
     /// The pings that the node has sent: sequence number, target and address.
     pings: VecDeque<(u64, InstanceId, SocketAddr)>,
     /// The tunnels that the simulated workers hold.

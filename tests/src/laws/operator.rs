@@ -7,7 +7,7 @@ use pico_core::internal::admin::{Caller, Job, Operation, Request, Response, Stat
 use pico_core::internal::server::ToWorker;
 use pico_core::internal::status::StatusReport;
 use pico_core::node::Worker as Machine;
-use pico_core::server::status::{Format, Listing, Metrics, Numbers, Paging, Query};
+use pico_core::server::status::{Format, Listing, Metrics, NodeStatus, Paging, Query};
 use std::sync::Arc;
 
 /// The control plane's reaction to a request.
@@ -41,7 +41,7 @@ pub(super) fn reply(request: &Arc<Request>, said: Said) -> ToWorker {
         Said::Gather => return ToWorker::Gather(1, Arc::clone(request)),
         Said::Metrics(silent) => {
             let (about, counters) = Default::default();
-            let numbers = Numbers {
+            let numbers = NodeStatus {
                 ready: true,
                 draining: false,
                 endpoints: 1,

@@ -9,7 +9,7 @@ use pico_core::agent::{AgentMachine, ListenerOptions, Message, Options, Server, 
 use pico_core::endpoints::PasswordCheck;
 use pico_core::head::{Fields, RequestHead};
 use pico_core::host::{Action, Fault, Host as _, Input};
-use pico_core::id::{AskId, ConnId, StreamId};
+use pico_core::id::{ConnId, QueryId, StreamId};
 use pico_core::internal::host::Recipient;
 use pico_core::log_event::LogEvent;
 use pico_core::routing::EndpointId;
@@ -30,7 +30,7 @@ pub struct Rig {
     pub now: Instant,
     pub log_events: Vec<LogEvent>,
     pub dials: VecDeque<(ConnId, SocketAddr)>,
-    pub asks: VecDeque<(AskId, String)>,
+    pub asks: VecDeque<(QueryId, String)>,
     pub checks: Vec<PasswordCheck>,
     /// The messages for the inspector.
     pub captures: Vec<Message>,

@@ -15,7 +15,7 @@ use pico_core::gossip::wire::{Head, Message, Scope, StateUpdate};
 use pico_core::gossip::{
     Action, CollectionSizes, GENERATION_MAX, Input, Member, NodeId, State, Timing,
 };
-use pico_core::id::{AskId, InstanceId};
+use pico_core::id::{InstanceId, QueryId};
 use std::slice;
 
 #[test]
@@ -47,7 +47,7 @@ fn expensive_requests_are_answered_at_most_twice_per_packet() {
     }
     let all = Message::Heads { scope: Scope::All, heads: Vec::new() };
     let bytes = packet(InstanceId(2), &vec![all; 1_000]).freeze();
-    node.gossip.handle(node.now, Input::Asked { ask: AskId(1), bytes });
+    node.gossip.handle(node.now, Input::Asked { ask: QueryId(1), bytes });
     let answers = node.actions();
     let Some(Action::Answer { bytes, .. }) = answers.last() else { panic!("{answers:?}") };
     assert!(bytes.len() < 20_000, "{} bytes", bytes.len());
@@ -362,7 +362,7 @@ fn digest_with_maximum_sequence_numbers_fits_into_datagrams() {
             Action::Consult { ask, .. } => Some(*ask),
             _ => None,
         });
-        for ask in asks.collect::<Vec<AskId>>() {
+        for ask in asks.collect::<Vec<QueryId>>() {
             let page = Message::Page {
                 boot: InstanceId(instance),
                 head: TOP,

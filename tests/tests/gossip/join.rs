@@ -11,13 +11,13 @@ use pico_core::Machine as _;
 use pico_core::gossip::directory::{Op, Replica};
 use pico_core::gossip::wire::{self, Head, Message, Scope};
 use pico_core::gossip::{Action, Input, Member, State, Timing};
-use pico_core::id::{AskId, InstanceId};
+use pico_core::id::{InstanceId, QueryId};
 use std::collections::BTreeSet;
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// Returns the ID and the target of each sync request in `actions`.
-fn consults(actions: &[Action]) -> Vec<(AskId, InstanceId)> {
+fn consults(actions: &[Action]) -> Vec<(QueryId, InstanceId)> {
     let ask = |action: &Action| match action {
         Action::Consult { ask, to, .. } => Some((*ask, *to)),
         _ => None,
@@ -59,13 +59,13 @@ fn joining_after(lookup: Duration, seeds: &[Member]) -> (Node, Vec<Action>) {
     (node, actions)
 }
 
-fn answer(node: &mut Node, (ask, of): (AskId, InstanceId), messages: &[Message]) -> Vec<Action> {
+fn answer(node: &mut Node, (ask, of): (QueryId, InstanceId), messages: &[Message]) -> Vec<Action> {
     let answer = Some(packet(of, messages).freeze());
     node.gossip.handle(node.now, Input::Answered { ask, answer });
     node.actions()
 }
 
-fn fail(node: &mut Node, (ask, _): (AskId, InstanceId)) -> Vec<Action> {
+fn fail(node: &mut Node, (ask, _): (QueryId, InstanceId)) -> Vec<Action> {
     node.gossip.handle(node.now, Input::Answered { ask, answer: None });
     node.actions()
 }
@@ -182,7 +182,7 @@ fn join_stops_syncing_with_a_peer_that_makes_no_progress() {
 }
 
 /// A sync request and the logs that it asks for, each with the last sequence number already held.
-type Wanted = ((AskId, InstanceId), Vec<(InstanceId, u64)>);
+type Wanted = ((QueryId, InstanceId), Vec<(InstanceId, u64)>);
 
 /// Asserts that `actions` contains exactly one sync request, and returns it.
 fn wanted(actions: &[Action]) -> Wanted {
@@ -239,7 +239,7 @@ fn sync_response_reports_that_the_node_is_still_joining() {
     let ask = |node: &mut Node| {
         let all = Message::Heads { scope: Scope::All, heads: Vec::new() };
         let bytes = packet(InstanceId(9), &[all]).freeze();
-        node.gossip.handle(node.now, Input::Asked { ask: AskId(1), bytes });
+        node.gossip.handle(node.now, Input::Asked { ask: QueryId(1), bytes });
         let actions = node.actions();
         let Some(Action::Answer { bytes, .. }) = actions.last() else { panic!("{actions:?}") };
         let (_, messages) = pico_core::gossip::wire::open(bytes).unwrap();
@@ -347,7 +347,7 @@ fn unacknowledged_leave_falls_back_to_tcp_sync() {
     while last.is_empty() {
         let actions = node.pass(Duration::from_millis(10));
         assert!(!actions.contains(&Action::Left), "the node left without a sync request");
-        let farewell = |(ask, to): (AskId, InstanceId)| (to == friend.boot).then_some((ask, to));
+        let farewell = |(ask, to): (QueryId, InstanceId)| (to == friend.boot).then_some((ask, to));
         last = consults(&actions).into_iter().filter_map(farewell).collect();
     }
     assert_eq!(answer(&mut node, last[0], &[]), [Action::Left]);

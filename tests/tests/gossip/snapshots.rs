@@ -11,7 +11,7 @@ use pico_core::Machine as _;
 use pico_core::gossip::directory::{Op, Replica};
 use pico_core::gossip::wire::{self, Message};
 use pico_core::gossip::{Action, Input, Member};
-use pico_core::id::{AskId, InstanceId};
+use pico_core::id::{InstanceId, QueryId};
 
 #[test]
 fn response_to_an_abandoned_snapshot_request_is_ignored() {
@@ -89,7 +89,7 @@ fn queued_snapshot_fetches_start_as_soon_as_a_slot_is_free() {
 }
 
 /// Returns the snapshot requests in `actions`, each as request ID, peer and log owner.
-fn consultations(actions: &[Action]) -> Vec<(AskId, InstanceId, InstanceId)> {
+fn consultations(actions: &[Action]) -> Vec<(QueryId, InstanceId, InstanceId)> {
     let asked = actions.iter().filter_map(|action| match action {
         Action::Consult { ask, to, bytes, .. } => {
             let (_, mut messages) = wire::open(bytes).unwrap();
@@ -105,7 +105,7 @@ fn consultations(actions: &[Action]) -> Vec<(AskId, InstanceId, InstanceId)> {
 }
 
 /// Asserts that `actions` contains exactly one sync request, and returns its ID.
-fn consulted(actions: &[Action]) -> AskId {
+fn consulted(actions: &[Action]) -> QueryId {
     let asks = actions.iter().filter_map(|action| match action {
         Action::Consult { ask, .. } => Some(*ask),
         _ => None,

@@ -7,7 +7,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::gossip::wire::{Envelope, Message, StateUpdate};
 use pico_core::gossip::{Action, Input, Keyring, Machine, Member, NodeId, Settings, State, Timing};
-use pico_core::id::{AskId, InstanceId};
+use pico_core::id::{InstanceId, QueryId};
 use pico_core::{Instant, Machine as _, Seed};
 use pico_sim::choices::Choices;
 use pico_sim::exhaust::{self, States};
@@ -151,7 +151,7 @@ struct Net {
     serial: u64,
     /// Maps the receiver's ID for each pending sync request to the requesting node and that node's
     /// own ID for the request.
-    asks: BTreeMap<AskId, (usize, AskId)>,
+    asks: BTreeMap<QueryId, (usize, QueryId)>,
     left: Option<Instant>,
 }
 
@@ -194,7 +194,7 @@ impl Net {
                             continue;
                         }
                         self.serial += 1;
-                        let own = AskId(self.serial);
+                        let own = QueryId(self.serial);
                         self.asks.insert(own, (at, ask));
                         self.send(to, Input::Asked { ask: own, bytes });
                     }
@@ -210,7 +210,7 @@ impl Net {
         }
     }
 
-    fn answer(&mut self, ask: AskId, bytes: Bytes) {
+    fn answer(&mut self, ask: QueryId, bytes: Bytes) {
         let (asker, ask) = self.asks.remove(&ask).unwrap();
         self.send(asker, Input::Answered { ask, answer: Some(bytes) });
     }

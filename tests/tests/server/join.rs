@@ -12,7 +12,7 @@ use bytes::BytesMut;
 use pico_core::gossip::wire::{Envelope, Message as GossipMessage};
 use pico_core::gossip::{Member, NodeId, State, Timing};
 use pico_core::host::{Action, Address, Fault, Host as _, Input};
-use pico_core::id::{AskId, ConnId, InstanceId, WorkerId};
+use pico_core::id::{ConnId, InstanceId, QueryId, WorkerId};
 use pico_core::internal::server::{ToNode, ToWorker};
 use pico_core::log_event::{Departure, JoinError, LogEvent};
 use pico_core::node::{ControlPlane, Message, NodeConfig};
@@ -28,7 +28,7 @@ struct Rig {
     node: ControlPlane,
     now: Instant,
     /// Pending DNS lookups, each with its start time.
-    asked: Vec<(Instant, AskId, String)>,
+    asked: Vec<(Instant, QueryId, String)>,
     /// The connections that the node has dialed.
     dialed: Vec<(ConnId, SocketAddr)>,
     /// The destinations of the datagrams that the node has sent.

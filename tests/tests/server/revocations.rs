@@ -5,7 +5,7 @@ use crate::server::kit::{At, Rig};
 use pico_core::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use pico_core::event::Event;
 use pico_core::host::{Action, Address, Host as _, Input, Port};
-use pico_core::id::{AskId, WorkerId};
+use pico_core::id::{QueryId, WorkerId};
 use pico_core::internal::admin::{Caller, Edit, Operation, Request, Response};
 use pico_core::internal::revocations::{Change, REVOCATIONS_MAX};
 use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
@@ -116,7 +116,7 @@ fn compat_node_sends_the_full_revocation_list_and_confirms_without_worker_acks()
     let mut node = server::Node::new(Instant::ZERO, 1, Arc::new(settings(&[Port::Proxy])));
     for (name, count) in [("a", 1), ("b", 2)] {
         let query = Query::Revoke(subject(name, 9));
-        let inquiry = Inquiry { by: WorkerId(0), ask: AskId(1), query, node: None };
+        let inquiry = Inquiry { by: WorkerId(0), ask: QueryId(1), query, node: None };
         node.handle(Instant::ZERO, Input::Letter(Letter::Inquire(Box::new(inquiry))));
         let mut seen = Vec::new();
         while let Some(action) = node.poll() {

@@ -11,7 +11,7 @@ use pico_core::internal::status::{
 };
 use pico_core::routing::PeerHealth;
 use pico_core::rpc::Identity;
-use pico_core::server::status::{GossipNumbers, Listing, Numbers, Written};
+use pico_core::server::status::{GossipStatus, Listing, NodeStatus, RenderedPage};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// Renders a report of the node with ID `node` as JSON. Metrics are rendered by the `metrics`
 /// module instead.
-pub(super) fn write(node: &str, report: &StatusReport) -> Written {
+pub(super) fn write(node: &str, report: &StatusReport) -> RenderedPage {
     let node = node.to_owned();
     match report {
         StatusReport::Nodes(list) => text(&Nodes::from((node, list))),
@@ -36,10 +36,10 @@ pub(super) fn write(node: &str, report: &StatusReport) -> Written {
     }
 }
 
-fn text(value: &impl Serialize) -> Written {
+fn text(value: &impl Serialize) -> RenderedPage {
     let text = serde_json::to_string_pretty(value).expect("status types always serialize");
     let text = crate::log::escape_lines(&text).into_owned() + "\n";
-    Written { kind: "application/json", bytes: text.into() }
+    RenderedPage { kind: "application/json", bytes: text.into() }
 }
 
 /// Defines a serializable struct and its `From` conversion from a `pico-core` type.
@@ -212,7 +212,7 @@ object! {
 
 object! {
     /// The response body of `/status/gossip`.
-    Gossip from (node, numbers): (String, &Numbers) {
+    Gossip from (node, numbers): (String, &NodeStatus) {
         node: String = node,
         ready: bool = numbers.ready,
         draining: bool = numbers.draining,
@@ -224,7 +224,7 @@ object! {
 
 object! {
     /// The responding node's view of the cluster, and its gossip counters.
-    Cluster from gossip: &GossipNumbers {
+    Cluster from gossip: &GossipStatus {
         name: String = gossip.cluster.clone(),
         boot: String = hex(gossip.me.boot),
         generation: u64 = gossip.me.generation,

@@ -9,7 +9,7 @@ use pico_core::Reason;
 use pico_core::event::AgentState;
 use pico_core::internal::revocations::REVOCATIONS_MAX;
 use pico_core::internal::status::{ControlPlaneMetrics, HealthMetrics};
-use pico_core::server::status::{About, Format, GossipNumbers, Metrics, Written};
+use pico_core::server::status::{BuildInfo, Format, GossipStatus, Metrics, RenderedPage};
 use pico_core::server::{ByReason, Histogram, Statuses};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{
@@ -24,12 +24,12 @@ pub(super) fn write(
     metrics: &Metrics,
     control_plane: Option<&ControlPlaneMetrics>,
     format: Format,
-) -> Written {
+) -> RenderedPage {
     encode(Scrape(metrics.clone(), control_plane.cloned()), format)
 }
 
 /// Encodes the metrics of `collector` in the given exposition format.
-fn encode(collector: impl Collector, format: Format) -> Written {
+fn encode(collector: impl Collector, format: Format) -> RenderedPage {
     let mut registry = Registry::default();
     registry.register_collector(Box::new(collector));
     let mut out = String::new();
@@ -40,7 +40,7 @@ fn encode(collector: impl Collector, format: Format) -> Written {
         Format::OpenMetrics => (OPENMETRICS_CONTENT_TYPE, text::encode(&mut out, &registry)),
     };
     done.expect("writing to a String cannot fail");
-    Written { kind, bytes: out.into() }
+    RenderedPage { kind, bytes: out.into() }
 }
 
 const OPENMETRICS_CONTENT_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
@@ -70,8 +70,8 @@ impl Collector for Scrape {
 
 impl Scrape {
     fn process(&self, page: &mut MetricWriter<'_>) -> Result {
-        let Metrics { about, workers, silent, numbers, .. } = &self.0;
-        page.process("pico_build", about)?;
+        let Metrics { about: build_info, workers, silent, numbers, .. } = &self.0;
+        page.process("pico_build", build_info)?;
         page.dropped_datagrams("pico_udp_datagrams_dropped")?;
         page.gauge(
             "pico_ready",
@@ -236,8 +236,8 @@ fn fixed_ports(page: &mut MetricWriter<'_>, control_plane: &ControlPlaneMetrics)
     Ok(())
 }
 
-fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipNumbers) -> Result {
-    let GossipNumbers { counts, states, health, lag, .. } = gossip;
+fn cluster(page: &mut MetricWriter<'_>, gossip: &GossipStatus) -> Result {
+    let GossipStatus { counts, states, health, lag, .. } = gossip;
     let help = "Known cluster members, including this node, by state.";
     let states = states.map(|(of, count)| (of.name(), to_u64(count)));
     page.gauges("pico_cluster_nodes", help, "state", states)?;
@@ -268,11 +268,11 @@ struct MetricWriter<'a>(DescriptorEncoder<'a>);
 
 impl MetricWriter<'_> {
     /// Encodes the version, as the info metric `name`, and the start time of the process.
-    fn process(&mut self, name: &str, about: &About) -> Result {
+    fn process(&mut self, name: &str, build_info: &BuildInfo) -> Result {
         let help = "Version and async runtime of the running binary.";
         let mut info = self.0.encode_descriptor(name, help, None, MetricType::Info)?;
-        info.encode_info(&[("version", about.version), ("runtime", about.runtime)])?;
-        let started = f64::from(u32::try_from(about.started_ms / 1_000).unwrap_or(u32::MAX));
+        info.encode_info(&[("version", build_info.version), ("runtime", build_info.runtime)])?;
+        let started = f64::from(u32::try_from(build_info.started_ms / 1_000).unwrap_or(u32::MAX));
         let help = "Start time of the process, in seconds since the Unix epoch.";
         let (name, unit) = ("process_start_time", Some(&Unit::Seconds));
         self.0.encode_descriptor(name, help, unit, MetricType::Gauge)?.encode_gauge(&started)

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use pico_core::internal::admin::Renderer;
 use pico_core::internal::status::{AdminPage, StatusReport};
 use pico_core::node::NodeConfig;
-use pico_core::server::status::Written;
+use pico_core::server::status::RenderedPage;
 
 /// Makes a node's admin port serve the dashboard, the metrics and all status routes.
 ///
@@ -22,14 +22,20 @@ pub fn enable_admin_pages(config: &mut NodeConfig) {
 }
 
 /// Renders a page of the admin port.
-pub fn render(page: AdminPage<'_>) -> Written {
+pub fn render(page: AdminPage<'_>) -> RenderedPage {
     match page {
-        AdminPage::Home => Written { kind: "text/html; charset=utf-8", bytes: fixed(page::HOME) },
-        AdminPage::Script => {
-            Written { kind: "text/javascript; charset=utf-8", bytes: fixed(&page::SCRIPT) }
+        AdminPage::Home => {
+            RenderedPage { kind: "text/html; charset=utf-8", bytes: fixed(page::HOME) }
         }
-        AdminPage::Style => Written { kind: "text/css; charset=utf-8", bytes: fixed(page::STYLE) },
-        AdminPage::Description => Written { kind: "application/json", bytes: fixed(DESCRIPTION) },
+        AdminPage::Script => {
+            RenderedPage { kind: "text/javascript; charset=utf-8", bytes: fixed(&page::SCRIPT) }
+        }
+        AdminPage::Style => {
+            RenderedPage { kind: "text/css; charset=utf-8", bytes: fixed(page::STYLE) }
+        }
+        AdminPage::Description => {
+            RenderedPage { kind: "application/json", bytes: fixed(DESCRIPTION) }
+        }
         AdminPage::Report(_, StatusReport::Metrics(metrics, control_plane, format)) => {
             metrics::write(metrics, control_plane.as_deref(), *format)
         }

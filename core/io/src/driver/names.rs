@@ -5,7 +5,7 @@ use super::ready::{Ready, Token};
 use super::srv;
 use crate::sys::platform::Platform;
 use pico_core::host::Fault;
-use pico_core::id::AskId;
+use pico_core::id::QueryId;
 use socket2::{Domain, Socket, Type};
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -27,7 +27,7 @@ pub fn resolve_blocking<P: Platform>(host: &str, port: u16) -> io::Result<Vec<So
 
 /// A driver's pending DNS lookups.
 pub(crate) struct Resolver<P> {
-    lookups: BTreeMap<AskId, Lookup>,
+    lookups: BTreeMap<QueryId, Lookup>,
     platform: PhantomData<P>,
 }
 
@@ -48,7 +48,7 @@ impl<P: Platform> Resolver<P> {
     /// address. Otherwise, call [`poll`](Self::poll) now and whenever the lookup's token is ready.
     pub(crate) fn start(
         &mut self,
-        ask: AskId,
+        ask: QueryId,
         host: String,
         port: u16,
         ready: &Arc<Ready>,
@@ -68,7 +68,7 @@ impl<P: Platform> Resolver<P> {
     }
 
     /// Returns the result of a DNS lookup if it has completed.
-    pub(crate) fn poll(&mut self, ask: AskId) -> Option<LookupResult> {
+    pub(crate) fn poll(&mut self, ask: QueryId) -> Option<LookupResult> {
         let open = self.lookups.get_mut(&ask)?;
         let answer = open.answer.as_mut().poll(&mut Context::from_waker(&open.waker));
         let Poll::Ready(answer) = answer else { return None };

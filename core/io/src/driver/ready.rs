@@ -1,7 +1,7 @@
 //! A driver's ready list: wakers add event sources to it, and the driver takes it once per turn.
 
 use crate::sys::thread::lock;
-use pico_core::id::{AskId, ConnId};
+use pico_core::id::{ConnId, QueryId};
 use std::mem;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -19,7 +19,7 @@ pub enum Token {
     /// A connection that may be writable again.
     Write(ConnId),
     /// A pending DNS lookup.
-    Ask(AskId),
+    Ask(QueryId),
     /// The UDP socket.
     Datagram,
     /// The public UDP port with this index.

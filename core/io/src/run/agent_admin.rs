@@ -13,7 +13,7 @@ use crate::sys::platform::Platform;
 use pico_core::agent::Message;
 use pico_core::host::{Address, Port};
 use pico_core::internal::agent::{AdminOptions, AdminPort};
-use pico_core::server::status::About;
+use pico_core::server::status::BuildInfo;
 use std::net::TcpListener;
 use std::{io, mem};
 
@@ -50,7 +50,7 @@ impl Bound {
     ) -> io::Result<Running> {
         log::listening("admin", self.listener.local_addr()?, false);
         let started_ms = Clock::milliseconds_since_1970();
-        let about = About { runtime: P::NAME, started_ms, ..About::default() };
+        let about = BuildInfo { runtime: P::NAME, started_ms, ..BuildInfo::default() };
         let render = metrics::agent::write;
         let options = AdminOptions { workers, hosts: self.hosts, about, render };
         let ports = vec![(Port::Admin, self.listener)];

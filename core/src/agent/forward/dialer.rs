@@ -3,7 +3,7 @@
 use super::Failure;
 use super::handshake::{Handshake, Opened};
 use super::io::{Io, SessionId};
-use crate::basics::id::{AskId, ConnId};
+use crate::basics::id::{ConnId, QueryId};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -74,7 +74,7 @@ impl Dialer {
         (self.ask, self.stage) = (io.resolved, Stage::Resolving);
         (self.slack, self.heard_at) = (slack, heard_at);
         io.lookups.insert(self.ask, self.session);
-        io.actions.push_back(Action::Resolve { ask: AskId(self.ask), host, port });
+        io.actions.push_back(Action::Resolve { ask: QueryId(self.ask), host, port });
         self.due = io.now() + io.limits.dial_timeout + slack;
     }
 

@@ -4,7 +4,7 @@ use super::dialer::Dialer;
 use super::io::{Io, SessionId};
 use super::session::Session;
 use super::{Failure, Message, Options, Outcome, Report};
-use crate::basics::id::{AskId, ConnId};
+use crate::basics::id::{ConnId, QueryId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::outbox::Outbox;
@@ -85,7 +85,7 @@ impl Forwarder {
         self.io.reports.push_back(Report::Closed(outcome));
     }
 
-    fn resolved(&mut self, AskId(ask): AskId, result: Result<Vec<SocketAddr>, Fault>) {
+    fn resolved(&mut self, QueryId(ask): QueryId, result: Result<Vec<SocketAddr>, Fault>) {
         let Some(id) = self.io.lookups.remove(&ask) else { return };
         self.with(id, |session, io| {
             if let Some(dialer) = session.dialer() {

@@ -6,7 +6,7 @@ use super::machine::{Key, Machine};
 use super::member::State;
 use super::spread::HEADS_PER_MESSAGE;
 use super::wire::{Head, Message, Scope, StateUpdate};
-use crate::basics::id::{AskId, InstanceId};
+use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 
@@ -84,7 +84,7 @@ impl Machine {
         &mut self,
         instance: InstanceId,
         purpose: SyncPurpose,
-    ) -> Option<AskId> {
+    ) -> Option<QueryId> {
         let heads = self.heads();
         let mut packet = self.packet(instance, None);
         self.append(&mut packet, &Message::Heads { scope: Scope::All, heads });

@@ -4,7 +4,7 @@
 use super::dispatch::{PacketBuilder, Source};
 use super::machine::{Action, Key, Machine, UnexpectedPeer};
 use super::wire::{self, Message};
-use crate::basics::id::{AskId, InstanceId};
+use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::time::Instant;
 use bytes::Bytes;
 use core::net::SocketAddr;
@@ -43,7 +43,7 @@ impl Machine {
         &mut self,
         packet: PacketBuilder,
         purpose: SyncPurpose,
-    ) -> Option<AskId> {
+    ) -> Option<QueryId> {
         let peer = packet.to;
         let addr = self.members.get(peer)?.member.addr;
         self.send_sync_to(packet, addr, purpose)
@@ -54,12 +54,12 @@ impl Machine {
         packet: PacketBuilder,
         addr: SocketAddr,
         purpose: SyncPurpose,
-    ) -> Option<AskId> {
+    ) -> Option<QueryId> {
         if self.syncs.len() >= SYNCS_MAX {
             return None;
         }
         self.last_sync_id += 1;
-        let (ask, to) = (AskId(self.last_sync_id), packet.to);
+        let (ask, to) = (QueryId(self.last_sync_id), packet.to);
         self.syncs.insert(ask, PendingSync { peer: to, addr, purpose, sent: self.now() });
         self.after(Key::SyncTimeout(ask), self.settings.pace.consult);
         let bytes = packet.into_bytes();
@@ -72,7 +72,7 @@ impl Machine {
         &mut self,
         instance: InstanceId,
         addr: SocketAddr,
-    ) -> Option<AskId> {
+    ) -> Option<QueryId> {
         let mut packet = self.packet(instance, None);
         // The sequence number is unused, because any response proves that the member is alive.
         self.append(&mut packet, &Message::Ping { seq: 0, target: instance });
@@ -90,7 +90,7 @@ impl Machine {
     }
 
     /// Handles an incoming sync request. Always responds, so that the requester need not time out.
-    pub(super) fn handle_sync_request(&mut self, ask: AskId, bytes: &[u8]) {
+    pub(super) fn handle_sync_request(&mut self, ask: QueryId, bytes: &[u8]) {
         // A requester from another cluster gets only the packet header, which contains this
         // cluster's name.
         let mut reply = self.packet(InstanceId(0), None);
@@ -104,7 +104,7 @@ impl Machine {
     }
 
     /// Handles the response to a sync request, or its failure if `answer` is `None`.
-    pub(super) fn handle_sync_response(&mut self, ask: AskId, answer: Option<&Bytes>) {
+    pub(super) fn handle_sync_response(&mut self, ask: QueryId, answer: Option<&Bytes>) {
         let Some(PendingSync { peer, addr, purpose, sent }) = self.syncs.remove(&ask) else {
             return;
         };

@@ -12,7 +12,7 @@ use super::seal::Seal;
 use super::settings::{Settings, Timing};
 use super::spread::Spread;
 use super::wire::{CLUSTER_MAX, VERSION};
-use crate::basics::id::{AskId, InstanceId};
+use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::sorted_map::SortedMap;
@@ -37,7 +37,7 @@ pub enum Input {
     #[doc(alias = "SyncRequest")]
     Asked {
         /// An ID that the driver chooses, to match the response to its connection.
-        ask: AskId,
+        ask: QueryId,
         /// The request body, at most [`CONSULT_MAX`] bytes.
         bytes: Bytes,
     },
@@ -45,7 +45,7 @@ pub enum Input {
     #[doc(alias = "SyncResponse")]
     Answered {
         /// The ID from [`Action::Consult`].
-        ask: AskId,
+        ask: QueryId,
         /// The response body, at most [`CONSULT_MAX`] bytes, or `None` if the request failed.
         answer: Option<Bytes>,
     },
@@ -88,7 +88,7 @@ pub enum Action {
     #[doc(alias = "SyncRequest")]
     Consult {
         /// The ID with which to report the result. It is unique only within this machine.
-        ask: AskId,
+        ask: QueryId,
         /// The instance ID of the node that is expected to respond, or `InstanceId(0)` for any
         /// node. A response with another instance ID is ignored.
         to: InstanceId,
@@ -101,7 +101,7 @@ pub enum Action {
     #[doc(alias = "SyncResponse")]
     Answer {
         /// The ID from [`Input::Asked`].
-        ask: AskId,
+        ask: QueryId,
         /// The response body, at most [`CONSULT_MAX`] bytes.
         bytes: Bytes,
     },
@@ -220,7 +220,7 @@ pub(super) enum Key {
     /// Times out the initial sync.
     Ready,
     /// Times out a sync request.
-    SyncTimeout(AskId),
+    SyncTimeout(QueryId),
     /// Retries or ends the liveness check of another process that has this node's ID.
     DuplicateCheck,
     /// Retransmits the leave announcement, or times it out.
@@ -255,7 +255,7 @@ pub struct Machine {
     pub(super) own: LogWriter,
     pub(super) replicas: Replicas,
     pub(super) spread: Spread,
-    pub(super) syncs: SortedMap<AskId, super::consult::PendingSync>,
+    pub(super) syncs: SortedMap<QueryId, super::consult::PendingSync>,
     pub(super) last_sync_id: u64,
     pub(super) join: Join,
     /// The cached anti-entropy digest, or `None` if the state changed since it was computed.

@@ -5,7 +5,7 @@ use super::machine::{Key, Machine};
 use super::members::{Known, random_index};
 use super::settings::Timing;
 use super::wire::Message;
-use crate::basics::id::{AskId, InstanceId};
+use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
@@ -37,7 +37,7 @@ pub(super) struct Probe {
     helpers: usize,
     nacks: u32,
     until: Instant,
-    tcp_ping: Option<AskId>,
+    tcp_ping: Option<QueryId>,
 }
 
 /// A direct ping, or a request for an indirect ping, that awaits its `Ack`.
@@ -363,7 +363,7 @@ impl Machine {
 
     /// Completes a probe that succeeded only over TCP. Repeated occurrences mark the member as
     /// unreachable over UDP.
-    pub(super) fn probe_succeeded_over_tcp(&mut self, instance: InstanceId, ask: AskId) {
+    pub(super) fn probe_succeeded_over_tcp(&mut self, instance: InstanceId, ask: QueryId) {
         if self.probes.active.get(&instance).is_some_and(|probe| probe.tcp_ping == Some(ask)) {
             if let Some(known) = self.members.get_mut(instance) {
                 known.udp_misses = known.udp_misses.saturating_add(1);

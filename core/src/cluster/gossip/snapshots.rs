@@ -6,7 +6,7 @@ use super::directory::{Fetch, FetchLimits, Page, Step};
 use super::dispatch::PacketBuilder;
 use super::machine::Machine;
 use super::wire::Message;
-use crate::basics::id::{AskId, InstanceId};
+use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
 use crate::routing::EndpointId;
 
@@ -17,7 +17,7 @@ pub(super) struct Fetching {
     /// The member that serves the snapshot.
     pub(super) from: InstanceId,
     /// The sync request in flight. A response with another ID belongs to an abandoned fetch.
-    ask: Option<AskId>,
+    ask: Option<QueryId>,
 }
 
 impl Machine {
@@ -91,7 +91,7 @@ impl Machine {
     /// Handles the response to a snapshot request. A response without usable data aborts the fetch.
     pub(super) fn handle_fetch_response(
         &mut self,
-        ask: AskId,
+        ask: QueryId,
         instance: InstanceId,
         messages: impl Iterator<Item = Message>,
     ) {

@@ -1,7 +1,7 @@
 //! A worker's requests that wait for the control plane, and the rendering of their responses.
 
 use super::{Operation, Request, Response};
-use crate::basics::id::{AskId, ConnId, WorkerId};
+use crate::basics::id::{ConnId, QueryId, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -16,7 +16,7 @@ use crate::server::status::{Query, Write};
 /// The connections that wait for a [`Response`], each with its timeout.
 #[derive(Default, Debug)]
 pub(in crate::server) struct OpenRequests {
-    open: SortedMap<AskId, Open>,
+    open: SortedMap<QueryId, Open>,
     opened: u64,
     /// The slots of the tenants, which are separate from those of operators.
     tenants: Shares<String, TENANT_REQUESTS_MAX>,
@@ -54,14 +54,14 @@ impl OpenRequests {
             if !matches!(status.query, Query::Revoke(_)));
         let wait = if is_local { limits.status_timeout } else { limits.status_remote_timeout };
         self.opened += 1;
-        request.id = (worker, AskId(self.opened));
+        request.id = (worker, QueryId(self.opened));
         request.due = now + limits.status_timeout + wait;
         self.open.insert(request.id.1, Open { asker, tenant, due: request.due });
         Ok(())
     }
 
     /// Removes and returns a request, unless the request has timed out.
-    pub(in crate::server) fn close(&mut self, ask: AskId) -> Option<Open> {
+    pub(in crate::server) fn close(&mut self, ask: QueryId) -> Option<Open> {
         let open = self.open.remove(&ask)?;
         if let Some(name) = &open.tenant {
             self.tenants.release(name);
@@ -70,7 +70,7 @@ impl OpenRequests {
     }
 
     /// Returns a request that has timed out.
-    pub(in crate::server) fn overdue(&self, now: Instant) -> Option<AskId> {
+    pub(in crate::server) fn overdue(&self, now: Instant) -> Option<QueryId> {
         self.open.iter().find(|(_, open)| open.due <= now).map(|(ask, _)| *ask)
     }
 

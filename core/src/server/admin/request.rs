@@ -1,7 +1,7 @@
 //! The requests that a worker passes to the control plane, and their responses.
 
 use crate::access::auth::principal::Principal;
-use crate::basics::id::{AskId, WorkerId};
+use crate::basics::id::{QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -12,7 +12,7 @@ use crate::server::node::revocations::Edit;
 use crate::server::status::report::StatusReport;
 
 /// Identifies a request by the worker that received it and that worker's ID for it.
-pub type RequestId = (WorkerId, AskId);
+pub type RequestId = (WorkerId, QueryId);
 
 /// An authorized request to the admin API, as every handler receives it.
 #[derive(Clone, Debug)]
@@ -82,7 +82,7 @@ impl Caller {
 impl Request {
     /// Creates a request without a body. The worker sets the ID and the times.
     pub fn new(caller: Caller, operation: Operation) -> Self {
-        let (id, body) = ((WorkerId(0), AskId(0)), Bytes::new());
+        let (id, body) = ((WorkerId(0), QueryId(0)), Bytes::new());
         Self { id, caller, operation, body, unix: 0, due: Instant::ZERO }
     }
 

@@ -3,7 +3,7 @@
 
 use super::peer_request::{PeerRequest, Progress, Purpose};
 use super::seeds::{Seeds, WARN_MIN};
-use crate::basics::id::{AskId, ConnId, ConnIds, ConnMap, InstanceId, Side, WorkerId};
+use crate::basics::id::{ConnId, ConnIds, ConnMap, InstanceId, QueryId, Side, WorkerId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
@@ -42,7 +42,7 @@ pub(super) struct Cluster {
     requests: ConnMap<PeerRequest>,
     ids: ConnIds,
     /// The worker and connection on which each pending gossip sync request arrived.
-    sync_requests: SortedMap<AskId, (WorkerId, ConnId)>,
+    sync_requests: SortedMap<QueryId, (WorkerId, ConnId)>,
     asks: u64,
     /// The results of requests to other nodes, waiting to be returned from `pump`.
     pulled: Vec<Event>,
@@ -142,7 +142,7 @@ impl Cluster {
         bytes: Bytes,
     ) {
         self.asks += 1;
-        let ask = AskId(self.asks);
+        let ask = QueryId(self.asks);
         self.sync_requests.insert(ask, by);
         self.gossip.handle(now, gossip::Input::Asked { ask, bytes });
     }
@@ -277,9 +277,9 @@ impl Cluster {
         let alone = self.peers.is_empty() && me.state == State::Alive;
         let log_events = self.seeds.warn(now, alone, me.addr);
         self.actions.extend(log_events.into_iter().map(Action::Note));
-        while let Some((host, port)) = self.seeds.next(now, AskId(self.asks + 1)) {
+        while let Some((host, port)) = self.seeds.next(now, QueryId(self.asks + 1)) {
             self.asks += 1;
-            self.actions.push_back(Action::Resolve { ask: AskId(self.asks), host, port });
+            self.actions.push_back(Action::Resolve { ask: QueryId(self.asks), host, port });
         }
     }
 

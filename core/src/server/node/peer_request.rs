@@ -1,6 +1,6 @@
 //! HTTP requests to another node's gossip port (`spec/gossip.md`, `spec/admin.md`).
 
-use crate::basics::id::{AskId, InstanceId};
+use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
 use crate::basics::outbox::Outbox;
@@ -36,7 +36,7 @@ pub(super) struct PeerRequest {
 #[derive(Debug)]
 pub(super) enum Purpose {
     /// A gossip sync request with this body.
-    Gossip(AskId, Bytes),
+    Gossip(QueryId, Bytes),
     /// A request for the records of this instance, with this body.
     Records(InstanceId, Bytes),
     /// A request for the write lock to change objects, and its encoding.
@@ -185,7 +185,7 @@ mod tests {
     fn receive(bytes: usize) -> Progress {
         let now = Instant::ZERO;
         let due = now + core::time::Duration::from_secs(1);
-        let purpose = Purpose::Status((WorkerId(0), AskId(1)), "/status/tunnels".into());
+        let purpose = Purpose::Status((WorkerId(0), QueryId(1)), "/status/tunnels".into());
         let mut request = PeerRequest::new(purpose, ([127, 0, 0, 1], 1).into(), due);
         request.connected(now, &Arc::default());
         let out = request.outbox().map_or(0, Outbox::len);

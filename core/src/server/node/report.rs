@@ -14,7 +14,7 @@ use crate::server::status::entries::{
 };
 use crate::server::status::report::{ControlPlaneData, ControlPlaneMetrics};
 use crate::server::status::{
-    GossipNumbers, Listing, NODES_NAMED, Numbers, Paging, Query, TARGETS_SHOWN, listing,
+    GossipStatus, Listing, NODES_NAMED, NodeStatus, Paging, Query, TARGETS_SHOWN, listing,
 };
 
 impl Node {
@@ -91,8 +91,8 @@ impl Node {
         self.cluster.as_ref()?.peers.get(&instance)
     }
 
-    fn numbers(&self) -> Numbers {
-        let gossip = self.gossip().map(|gossip| GossipNumbers {
+    fn numbers(&self) -> NodeStatus {
+        let gossip = self.gossip().map(|gossip| GossipStatus {
             cluster: gossip.cluster().into(),
             me: gossip.me().clone(),
             counts: gossip.counts(),
@@ -101,7 +101,7 @@ impl Node {
             lag: gossip.lag(),
         });
         let endpoints = self.routes.len();
-        Numbers {
+        NodeStatus {
             ready: matches!(self.lifecycle, Lifecycle::Serving),
             draining: !matches!(self.lifecycle, Lifecycle::Joining | Lifecycle::Serving),
             endpoints,
@@ -112,7 +112,7 @@ impl Node {
 
     /// Adds the control plane's values to the health that the workers have reported.
     pub(in crate::server) fn report_health(&self, health: &mut Health) {
-        let Numbers { ready, draining, .. } = self.numbers();
+        let NodeStatus { ready, draining, .. } = self.numbers();
         (health.ready, health.draining) = (ready, draining);
         health.started = self.config.build_info.started_ms / 1_000;
         health.workers = self.workers;

@@ -2,7 +2,7 @@
 //! their addresses failed.
 
 use crate::basics::backoff::Backoff;
-use crate::basics::id::AskId;
+use crate::basics::id::QueryId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
@@ -30,7 +30,7 @@ struct Name {
     due: Instant,
     /// The IDs of the lookups since the last result. Any of them may answer, so that a resolver
     /// that is slower than [`LOOKUP_TIMEOUT`] still works.
-    asks: Vec<AskId>,
+    asks: Vec<QueryId>,
     /// The number of consecutive failed lookups.
     failures: u32,
 }
@@ -48,7 +48,7 @@ impl Seeds {
 
     /// Returns the host and port of a seed whose DNS lookup is due, and records `ask` as the ID of
     /// that lookup.
-    pub(super) fn next(&mut self, now: Instant, ask: AskId) -> Option<(String, u16)> {
+    pub(super) fn next(&mut self, now: Instant, ask: QueryId) -> Option<(String, u16)> {
         let name = self.names.iter_mut().find(|name| name.due <= now)?;
         if !name.asks.is_empty() {
             name.fault = Some(Fault::TimedOut);
@@ -63,7 +63,7 @@ impl Seeds {
     pub(super) fn resolved(
         &mut self,
         now: Instant,
-        ask: AskId,
+        ask: QueryId,
         result: Result<Vec<SocketAddr>, Fault>,
     ) -> Option<Vec<SocketAddr>> {
         let name = self.names.iter_mut().find(|name| name.asks.contains(&ask))?;

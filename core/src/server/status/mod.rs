@@ -14,7 +14,7 @@ pub use crate::compat::status_types::{
     TunnelRow, WorkerPart, Write,
 };
 pub use crate::interface::event::ShortcutKind;
-pub use crate::proxy::exposition::{About, Format, Written};
+pub use crate::proxy::exposition::{BuildInfo, Format, RenderedPage};
 pub(super) use paging::listing;
 pub use paging::{Listing, Paging};
 pub(super) use route::{PREFIX, target, tunnel_key};
@@ -24,6 +24,9 @@ use crate::access::auth::Revocation;
 use crate::basics::prelude::*;
 use crate::cluster::gossip::{self, State};
 use crate::routing::EndpointId;
+
+#[doc(hidden)]
+pub use crate::compat::aliases::{About, GossipNumbers, Numbers, Written};
 
 /// An operator's query to one node.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,8 +51,7 @@ pub enum Query {
 
 /// Node-wide status values.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(alias = "NodeStatus")]
-pub struct Numbers {
+pub struct NodeStatus {
     /// Whether the node is ready.
     pub ready: bool,
     /// Whether the node is draining.
@@ -59,13 +61,12 @@ pub struct Numbers {
     /// The number of endpoints served by this node.
     pub endpoints_here: usize,
     /// The gossip status, or `None` if the node is in no cluster.
-    pub gossip: Option<GossipNumbers>,
+    pub gossip: Option<GossipStatus>,
 }
 
 /// The gossip status of a node.
 #[derive(Clone, PartialEq, Eq, Debug)]
-#[doc(alias = "GossipStatus")]
-pub struct GossipNumbers {
+pub struct GossipStatus {
     /// The cluster's name.
     pub cluster: String,
     /// This node's own membership record.
@@ -84,7 +85,7 @@ pub struct GossipNumbers {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Metrics {
     /// The version, runtime and start time of the program.
-    pub about: About,
+    pub about: BuildInfo,
     /// The sum of all workers' counters.
     pub tally: Counters,
     /// The number of workers.
@@ -93,7 +94,7 @@ pub struct Metrics {
     /// instead.
     pub silent: u16,
     /// Node-wide status values.
-    pub numbers: Numbers,
+    pub numbers: NodeStatus,
 }
 
 impl Query {

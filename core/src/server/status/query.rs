@@ -2,7 +2,7 @@
 
 use super::entries::{NodeEntry, TunnelEntry};
 use super::report::{ControlPlaneData, StatusReport, WorkerData};
-use super::{About, Format, Listing, Metrics, Query, listing};
+use super::{BuildInfo, Format, Listing, Metrics, Query, listing};
 use crate::access::auth::TokenName;
 use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
@@ -88,7 +88,11 @@ impl StatusQuery {
     }
 
     /// Merges the parts into the response.
-    pub(crate) fn finish(self, worker_counters: &mut WorkerCounters, about: About) -> Response {
+    pub(crate) fn finish(
+        self,
+        worker_counters: &mut WorkerCounters,
+        build_info: BuildInfo,
+    ) -> Response {
         if self.is_foreign {
             return Response::Error(Reason::Forbidden);
         }
@@ -97,8 +101,13 @@ impl StatusQuery {
         let report = match (node, self.query) {
             (ControlPlaneData::Metrics(numbers, control_plane), _) => {
                 let counters = sum(self.workers, worker_counters);
-                let metrics =
-                    Metrics { about, tally: counters, workers, silent, numbers: *numbers };
+                let metrics = Metrics {
+                    about: build_info,
+                    tally: counters,
+                    workers,
+                    silent,
+                    numbers: *numbers,
+                };
                 StatusReport::Metrics(Box::new(metrics), control_plane, self.format)
             }
             (ControlPlaneData::Nodes(mut nodes), _) => {

@@ -1,7 +1,7 @@
 //! The results of status queries, and the parts from which they are assembled.
 
 use super::entries::{EndpointDetail, EndpointEntry, NodeEntry, TunnelEntry, TunnelHealth};
-use super::{Format, Listing, Metrics, Numbers, Written};
+use super::{Format, Listing, Metrics, NodeStatus, RenderedPage};
 use crate::access::auth::Revocation;
 use crate::basics::id::{InstanceId, WorkerId};
 use crate::basics::prelude::*;
@@ -30,7 +30,7 @@ pub(crate) enum WorkerData {
 #[derive(Clone, Debug)]
 pub(crate) enum ControlPlaneData {
     /// Node-wide values for the metrics.
-    Metrics(Box<Numbers>, Option<Box<ControlPlaneMetrics>>),
+    Metrics(Box<NodeStatus>, Option<Box<ControlPlaneMetrics>>),
     /// One page of the cluster's nodes.
     Nodes(Listing<NodeEntry>),
     /// One page of the endpoints.
@@ -38,7 +38,7 @@ pub(crate) enum ControlPlaneData {
     /// The details of one endpoint, or `None` if it has no upstream.
     Endpoint(Option<EndpointDetail>),
     /// The gossip status.
-    Gossip(Box<Numbers>),
+    Gossip(Box<NodeStatus>),
     /// One page of the active revocations.
     Revocations(Listing<Revocation>),
     /// The health of the tunnels that are unhealthy or ejected, by tunnel ID.
@@ -62,7 +62,7 @@ pub enum StatusReport {
     /// One page of this node's agent tunnels.
     Tunnels(Listing<TunnelEntry>),
     /// The gossip status.
-    Gossip(Box<Numbers>),
+    Gossip(Box<NodeStatus>),
     /// One page of the active revocations.
     Revocations(Listing<Revocation>),
     /// The revocation that was applied, and the number of this node's tunnels that it closes.
@@ -89,7 +89,7 @@ pub enum AdminPage<'a> {
 
 /// A pure function that renders an admin page. The shell supplies it, so the core contains no
 /// output formats.
-pub type Render = fn(AdminPage<'_>) -> Written;
+pub type Render = fn(AdminPage<'_>) -> RenderedPage;
 
 /// The metrics of the control plane's subsystems.
 #[derive(Clone, Default, Debug)]

@@ -2,7 +2,7 @@
 //! to queries, and delivers the responses.
 
 use super::Worker;
-use crate::basics::id::{AskId, ConnId, WorkerId};
+use crate::basics::id::{ConnId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -30,7 +30,7 @@ impl Worker {
         }
     }
 
-    pub(super) fn finish_admin_request(&mut self, ask: AskId, mut response: Response) {
+    pub(super) fn finish_admin_request(&mut self, ask: QueryId, mut response: Response) {
         let Some(open) = self.admin_requests.close(ask) else { return };
         if let Response::Report(report) = &mut response {
             self.add_fixed_ports(report, open.tenant.is_some());

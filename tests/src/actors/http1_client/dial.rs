@@ -6,7 +6,7 @@ use crate::actors::record::Outcome;
 use crate::actors::workload::Target;
 use core::net::SocketAddr;
 use pico_core::host::{Action, Fault, Raw};
-use pico_core::id::{AskId, ConnId};
+use pico_core::id::{ConnId, QueryId};
 
 impl Http1Client {
     /// Starts a new connection for one of the client's connection slots (lanes).
@@ -26,7 +26,7 @@ impl Http1Client {
     }
 
     /// Handles the result of a DNS lookup.
-    pub(super) fn resolved(&mut self, ask: AskId, result: Result<Vec<SocketAddr>, Fault>) {
+    pub(super) fn resolved(&mut self, ask: QueryId, result: Result<Vec<SocketAddr>, Fault>) {
         let Some(conn) = self.asks.remove(&ask) else { return };
         match result {
             Ok(addresses) => self.try_all(conn, addresses),

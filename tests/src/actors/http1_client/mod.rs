@@ -13,7 +13,7 @@ use crate::draw::Draw as _;
 use connection::{Connection, Exit};
 use core::time::Duration;
 use pico_core::host::{Action, App, Event, Input, Io, Raw};
-use pico_core::id::{AskId, ConnId};
+use pico_core::id::{ConnId, QueryId};
 use pico_core::{Instant, Seed};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -33,7 +33,7 @@ pub struct Http1Client {
     /// Requests that are due but wait for a free connection.
     waiting: VecDeque<(u64, Instant)>,
     io: Io<Self>,
-    asks: BTreeMap<AskId, ConnId>,
+    asks: BTreeMap<QueryId, ConnId>,
     addresses: Addresses,
     records: Vec<Record>,
     strays: Vec<Stray>,

@@ -19,7 +19,7 @@ use dial::Connection;
 use pico_core::head::{Fields, ResponseHead};
 use pico_core::host::{Action, App, Input, Io};
 use pico_core::http2::{StreamId, client as http2};
-use pico_core::id::{AskId, ConnId};
+use pico_core::id::{ConnId, QueryId};
 use pico_core::{Instant, Limits, Reason, Seed};
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -42,7 +42,7 @@ pub struct Http2Client {
     /// Maps each stream to its request ID.
     streams: BTreeMap<(ConnId, StreamId), u64>,
     io: Io<Self>,
-    asks: BTreeMap<AskId, ConnId>,
+    asks: BTreeMap<QueryId, ConnId>,
     addresses: Addresses,
     /// The most recently created connection.
     latest: Option<ConnId>,

@@ -92,7 +92,7 @@ impl Mover {
                 new.peer = Some(other);
             }
             Way::Named(name, port) => {
-                let ask = pico_core::id::AskId(1);
+                let ask = pico_core::id::QueryId(1);
                 self.actions.push_back(Action::Resolve { ask, host: name.into(), port });
             }
         }

@@ -62,7 +62,7 @@ pub struct Rig {
     /// Dials that have not completed yet.
     pub dials: Vec<(At, SocketAddr)>,
     /// The DNS lookups that the node has started.
-    pub lookups: Vec<pico_core::id::AskId>,
+    pub lookups: Vec<pico_core::id::QueryId>,
     /// Datagrams that the node sent.
     pub datagrams: Vec<(SocketAddr, Bytes)>,
     /// The peers for which a worker has reported a lost link to the control plane.

@@ -5,7 +5,7 @@ use super::kit::{
 };
 use core::time::Duration;
 use pico_core::host::{Address, Fault};
-use pico_core::id::AskId;
+use pico_core::id::QueryId;
 use pico_sim::case::{Answer, Case, Fault as Trouble, Span};
 use std::collections::BTreeSet;
 
@@ -269,7 +269,7 @@ fn dns_answers_change_only_during_a_dns_fault() {
             let answer = |machine, ask| {
                 stage.see(machine).saw.iter().find_map(|(_, saw)| {
                     let Saw::Resolved(asked, result) = saw else { return None };
-                    (*asked == AskId(ask)).then(|| result.clone())
+                    (*asked == QueryId(ask)).then(|| result.clone())
                 })
             };
             assert_eq!(sorted(answer(stage.right, asks)), Some(all(&ips, host)));

@@ -5,7 +5,7 @@ use bytes::{Buf as _, Bytes};
 use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::host::{Action, Address, Fault, Host, Input, Interest, Port, Transport};
-use pico_core::id::{AskId, ConnId, ConnIds, ConnMap, Side, WorkerId};
+use pico_core::id::{ConnId, ConnIds, ConnMap, QueryId, Side, WorkerId};
 use pico_core::{Instant, Machine, Outbox};
 use pico_sim::case::{Case, Link, Member, Role, Span};
 use pico_sim::kernel::{Location, MachineId, ProcessId, Trace, World};
@@ -19,7 +19,7 @@ pub(crate) enum Saw {
     Unreachable(ConnId, Fault),
     Eof(ConnId),
     Lost(ConnId, Fault),
-    Resolved(AskId, Result<Vec<SocketAddr>, Fault>),
+    Resolved(QueryId, Result<Vec<SocketAddr>, Fault>),
     Datagram(Vec<u8>),
     Letter(u64),
     Alarm(Instant),
@@ -86,9 +86,9 @@ impl Puppet {
         self.actions.push_back(Action::Letter { to, letter: message });
     }
 
-    pub(crate) fn ask(&mut self, host: &str) -> AskId {
+    pub(crate) fn ask(&mut self, host: &str) -> QueryId {
         self.asks += 1;
-        let ask = AskId(self.asks);
+        let ask = QueryId(self.asks);
         self.actions.push_back(Action::Resolve { ask, host: host.into(), port: 80 });
         ask
     }

@@ -2,24 +2,24 @@
 
 use super::{MetricWriter, encode, to_u64};
 use pico_core::internal::agent::Status;
-use pico_core::server::status::{About, Format, Written};
+use pico_core::server::status::{BuildInfo, Format, RenderedPage};
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 use std::fmt::Result;
 
 /// Encodes `status` in the given exposition format.
-pub(crate) fn write(about: &About, status: &Status, format: Format) -> Written {
-    encode(Scrape(*about, status.clone()), format)
+pub(crate) fn write(build_info: &BuildInfo, status: &Status, format: Format) -> RenderedPage {
+    encode(Scrape(*build_info, status.clone()), format)
 }
 
 /// A Prometheus collector that holds the values for one scrape.
 #[derive(Debug)]
-struct Scrape(About, Status);
+struct Scrape(BuildInfo, Status);
 
 impl Collector for Scrape {
     fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result {
-        let (Self(about, status), mut page) = (self, MetricWriter(encoder));
-        page.process("pico_agent_build", about)?;
+        let (Self(build_info, status), mut page) = (self, MetricWriter(encoder));
+        page.process("pico_agent_build", build_info)?;
         page.dropped_datagrams("pico_agent_udp_datagrams_dropped")?;
         let help = "1 if the agent is ready, otherwise 0.";
         page.gauge("pico_agent_ready", help, status.obstacle().is_none().into())?;
