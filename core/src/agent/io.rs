@@ -127,7 +127,7 @@ pub(super) trait Connection {
 
     /// Returns `true` if the connection was closed with output still unsent. The default suits
     /// protocols whose peer detects truncation by itself.
-    fn was_cut(&self) -> bool {
+    fn was_truncated(&self) -> bool {
         false
     }
 }
@@ -180,9 +180,10 @@ impl Io {
         self.actions.push_back(action);
     }
 
-    /// Returns `true` if actions are queued, after dropping FINs for connections that `was_cut`.
-    pub(super) fn has_actions(&mut self, was_cut: impl Fn(ConnId) -> bool) -> bool {
-        host::retract_finish(&mut self.actions, was_cut);
+    /// Returns `true` if actions are queued, after dropping FINs for connections that
+    /// `was_truncated`.
+    pub(super) fn has_actions(&mut self, was_truncated: impl Fn(ConnId) -> bool) -> bool {
+        host::retract_finish(&mut self.actions, was_truncated);
         !self.actions.is_empty()
     }
 

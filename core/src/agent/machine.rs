@@ -493,8 +493,9 @@ impl Machine for Agent {
     }
 
     fn poll(&mut self) -> Option<Self::Action> {
-        let was_cut = |conn| self.services.connection(conn).is_some_and(Connection::was_cut);
-        if !self.io.has_actions(was_cut) && self.phase != Phase::Done {
+        let was_truncated =
+            |conn| self.services.connection(conn).is_some_and(Connection::was_truncated);
+        if !self.io.has_actions(was_truncated) && self.phase != Phase::Done {
             self.run();
         }
         self.io.next_action()

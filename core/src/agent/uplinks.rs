@@ -385,7 +385,7 @@ impl Uplinks {
                 UplinkEvent::Unreachable(fault)
             }
             (Stage::Opening(Dial::Upgrading(handshake)), _) => {
-                if let HandshakeEvent::Refused(refusal) = handshake.give_up(Reason::Closed) {
+                if let HandshakeEvent::Refused(refusal) = handshake.abort(Reason::Closed) {
                     UplinkEvent::Refused(Box::new(refusal), uplink.token)
                 } else {
                     UplinkEvent::Closed(why)

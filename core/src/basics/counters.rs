@@ -10,14 +10,14 @@ pub struct ByReason([u64; Reason::ALL.len()]);
 impl ByReason {
     /// Adds `more` to the counter for `reason`.
     pub(crate) fn add(&mut self, reason: Reason, more: u64) {
-        if let Some(cell) = self.0.get_mut(usize::from(reason.told().rpc)) {
+        if let Some(cell) = self.0.get_mut(usize::from(reason.codes().rpc)) {
             *cell += more;
         }
     }
 
     /// Returns the count for `reason`.
     pub fn get(&self, reason: Reason) -> u64 {
-        self.0.get(usize::from(reason.told().rpc)).copied().unwrap_or(0)
+        self.0.get(usize::from(reason.codes().rpc)).copied().unwrap_or(0)
     }
 
     /// Returns the sum over all reasons.

@@ -264,8 +264,7 @@ impl Reason {
     ];
 
     /// Returns the error code, HTTP status, WebSocket close code and RPC code for this reason.
-    #[doc(alias = "codes")]
-    pub const fn told(self) -> Codes {
+    pub const fn codes(self) -> Codes {
         let (code, status, close, rpc) = match self {
             Self::Closed => ("closed", 502, 1000, 0),
             Self::Internal => ("internal", 500, 1011, 1),

@@ -16,7 +16,7 @@ impl Throttle {
     ///
     /// Otherwise returns the number of occurrences suppressed since the last report, and suppresses
     /// further ones for the duration `silence`.
-    pub fn tell(&mut self, now: Instant, silence: Duration) -> Option<u64> {
+    pub fn admit(&mut self, now: Instant, silence: Duration) -> Option<u64> {
         if self.quiet_until.is_some_and(|until| now < until) {
             self.suppressed = self.suppressed.saturating_add(1);
             return None;
@@ -34,7 +34,7 @@ mod tests {
     fn throttle_counts_suppressed_messages() {
         let mut throttle = Throttle::default();
         let mut tell = |second| {
-            throttle.tell(Instant::ZERO + Duration::from_secs(second), Duration::from_secs(10))
+            throttle.admit(Instant::ZERO + Duration::from_secs(second), Duration::from_secs(10))
         };
         assert_eq!([0, 1, 9, 10, 20].map(&mut tell), [Some(0), None, None, Some(2), Some(0)]);
     }

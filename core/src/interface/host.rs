@@ -398,14 +398,14 @@ pub(crate) fn close<L>(conn: ConnId, cut: bool, actions: &mut VecDeque<Action<L>
 }
 
 /// Drops FIN requests from the front of the action queue if their connection has since been
-/// aborted, as reported by `was_cut`. [`close`] also cancels them, but the driver may poll the
-/// queue before that is called.
+/// aborted, as reported by `was_truncated`. [`close`] also cancels them, but the driver may poll
+/// the queue before that is called.
 pub(crate) fn retract_finish<L>(
     actions: &mut VecDeque<Action<L>>,
-    was_cut: impl Fn(ConnId) -> bool,
+    was_truncated: impl Fn(ConnId) -> bool,
 ) {
     while actions
-        .pop_front_if(|next| matches!(next, Action::Finish(conn) if was_cut(*conn)))
+        .pop_front_if(|next| matches!(next, Action::Finish(conn) if was_truncated(*conn)))
         .is_some()
     {}
 }

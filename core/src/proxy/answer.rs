@@ -29,7 +29,7 @@ pub(crate) const PASSWORD_REQUIRED: &str =
 
 /// Builds the error response for `reason` with a custom message.
 pub(crate) fn error_with_message(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
-    let codes = reason.told();
+    let codes = reason.codes();
     let mut fields = Fields::with_capacity(4, 128);
     fields.push(b"content-type", b"application/json");
     if matches!(codes.status, 429 | 503) {
@@ -61,7 +61,7 @@ pub(crate) fn grpc(reason: Reason, why: &dyn Display, request_id: &str) -> Reply
 
 /// Builds the `grpc-status` and `grpc-message` fields that end a failed gRPC call.
 pub(crate) fn grpc_status(reason: Reason, why: &dyn Display, request_id: &str) -> Fields {
-    let codes = reason.told();
+    let codes = reason.codes();
     let mut fields = Fields::with_capacity(3, 192);
     fields.push(b"grpc-status", format!("{}", codes.grpc()).as_bytes());
     let message = format!("{why} ({}, request {request_id})", codes.code);

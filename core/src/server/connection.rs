@@ -84,7 +84,7 @@ pub(super) trait Connection {
 
     /// Returns whether the connection was closed before all its output was written. Connections
     /// that send only frames or responses with a length need not report this: the peer detects it.
-    fn was_cut(&self) -> bool {
+    fn was_truncated(&self) -> bool {
         false
     }
 

@@ -155,7 +155,7 @@ pub(super) fn reachable(run: &Run, endpoint: usize) -> bool {
 /// Returns whether Pico defines an error with this status and code.
 fn is_defined_error(status: u16, code: &str) -> bool {
     let fits = |reason: &Reason| {
-        let error = reason.told();
+        let error = reason.codes();
         error.status == status && (error.code == code || code.is_empty())
     };
     Reason::ALL.iter().any(fits)

@@ -107,7 +107,7 @@ impl Checker {
 
 /// Returns whether the request was rejected as unauthenticated or forbidden.
 fn is_refused(record: &Record) -> bool {
-    let refusals = [Reason::Unauthenticated, Reason::Forbidden].map(|reason| reason.told().status);
+    let refusals = [Reason::Unauthenticated, Reason::Forbidden].map(|reason| reason.codes().status);
     matches!(&record.outcome, Outcome::Error { status, .. } if refusals.contains(status))
 }
 

@@ -121,7 +121,7 @@ fn is_timely(query: &Query, ended: Instant) -> bool {
 /// Returns whether Pico defines an error with this status and code, or the response is a 503 from
 /// `/ready`.
 fn is_defined_error(status: u16, code: &str, query: &Query) -> bool {
-    let errors = Reason::ALL.iter().map(|reason| reason.told());
+    let errors = Reason::ALL.iter().map(|reason| reason.codes());
     let mut fits = errors.filter(|error| error.status == status && error.code == code);
     fits.next().is_some() || (status == 503 && query.path.starts_with("/ready"))
 }

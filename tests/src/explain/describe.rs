@@ -305,16 +305,16 @@ pub fn log_event(event: &LogEvent) -> Option<String> {
             format!("registers an upstream of {subject} for {endpoint}")
         }
         LogEvent::Unregistered { endpoint, reason } => {
-            format!("loses an upstream for {endpoint}: {}", reason.told().code)
+            format!("loses an upstream for {endpoint}: {}", reason.codes().code)
         }
-        LogEvent::Refused { reason, .. } => format!("refuses a peer: {}", reason.told().code),
+        LogEvent::Refused { reason, .. } => format!("refuses a peer: {}", reason.codes().code),
         LogEvent::AgentRefused { endpoint, reason, .. } => {
-            format!("refuses an upstream for {endpoint}: {}", reason.told().code)
+            format!("refuses an upstream for {endpoint}: {}", reason.codes().code)
         }
         LogEvent::Denied { endpoint, rule, reason, .. } => {
             format!(
                 "denies a request for {endpoint} by the rule for {rule}: {}",
-                reason.told().code
+                reason.codes().code
             )
         }
         LogEvent::Online { node, .. } => format!("is online at {node}"),
@@ -374,7 +374,7 @@ pub fn log_event(event: &LogEvent) -> Option<String> {
 fn down(why: DisconnectReason) -> String {
     match why {
         DisconnectReason::Fault(fault) => fault.to_string(),
-        DisconnectReason::Reason(reason) => reason.told().code.to_owned(),
+        DisconnectReason::Reason(reason) => reason.codes().code.to_owned(),
         DisconnectReason::Status(status) => format!("status {status}"),
     }
 }

@@ -311,7 +311,7 @@ fn describe_tunnel_close(run: &Run, hop: &Hop) -> Option<String> {
     let (at, reason) = run.world.log_events().iter().find_map(|(at, other, event)| {
         let LogEvent::Unregistered { reason, .. } = event else { return None };
         let is_own = *other == machine && (*at == close.at || is_silent(*at));
-        is_own.then(|| (*at, reason.told().code))
+        is_own.then(|| (*at, reason.codes().code))
     })?;
     if at >= run.cluster_stats().at {
         return None;

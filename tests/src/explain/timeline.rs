@@ -324,11 +324,11 @@ impl LineBuilder<'_> {
         let now = log_events.filter(|(at, machine, _)| *at == step.at && *machine == step.machine);
         let mut codes = now.filter_map(|(_, _, event)| {
             if let LogEvent::Unregistered { reason, .. } = event {
-                return Some(reason.told().code).filter(|_| named.contains("tunnel"));
+                return Some(reason.codes().code).filter(|_| named.contains("tunnel"));
             }
             let LogEvent::Request(request) = event else { return None };
             let reason = request.reason.filter(|_| self.path.names.contains(&request.id))?;
-            Some(reason.told().code)
+            Some(reason.codes().code)
         });
         codes.next().map(|code| format!(", because of {code}")).unwrap_or_default()
     }
@@ -474,7 +474,7 @@ fn describe_message(text: &str) -> String {
             let why = text.split_once("reason: ").map(|(_, rest)| rest);
             let why = why.and_then(|rest| rest.split([',', ' ', '}']).next()).unwrap_or_default();
             let reason = Reason::ALL.iter().find(|reason| format!("{reason:?}") == why);
-            let code = reason.map_or("an unknown reason", |reason| reason.told().code);
+            let code = reason.map_or("an unknown reason", |reason| reason.codes().code);
             format!("the request is reset because of {code}")
         }
         Some(&"Request") => "the request".into(),
@@ -490,7 +490,7 @@ fn close_frame(text: &str) -> Option<String> {
     if bytes.starts_with("\\x88\\") {
         let shown = bytes.trim_end_matches("\" }");
         let reason = shown.rsplit(|c: char| !(c.is_ascii_lowercase() || c == '_')).next();
-        let reason = reason.filter(|reason| Reason::ALL.iter().any(|r| r.told().code == *reason));
+        let reason = reason.filter(|reason| Reason::ALL.iter().any(|r| r.codes().code == *reason));
         let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
         return Some(format!("close frame{reason}"));
     }
@@ -508,7 +508,7 @@ fn head(text: &str) -> Option<String> {
 /// Describes a log event. An access log entry is described only if its request ID is in `names`.
 fn describe_event(event: &LogEvent, names: &BTreeSet<String>) -> Option<String> {
     let LogEvent::Request(request) = event else { return describe::log_event(event) };
-    let why = request.reason.map(|why| format!(", because of {}", why.told().code));
+    let why = request.reason.map(|why| format!(", because of {}", why.codes().code));
     let (status, took, why) = (request.status, request.took, why.unwrap_or_default());
     let is_it = names.contains(&request.id);
     is_it.then(|| format!("logs the request: status {status}{why}, after {took:.1?}"))

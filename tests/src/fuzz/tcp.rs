@@ -154,7 +154,7 @@ impl End {
             && (self.finished || self.closed)
         {
             self.signaled = true;
-            let is_fin = self.finished && !self.stream.was_cut();
+            let is_fin = self.finished && !self.stream.was_truncated();
             peer.stream.event(now, if is_fin { Event::Eof } else { Event::Lost(Fault::Reset) });
         }
     }

@@ -188,7 +188,7 @@ impl RequestObserver<'_> {
         let heard = self.came.iter().any(lost);
         self.add(Point::Aborted, *outcome == Outcome::Aborted && heard);
         let nobody = matches!(outcome, Outcome::Error { code, .. }
-            if code == Reason::NoUpstream.told().code);
+            if code == Reason::NoUpstream.codes().code);
         self.add(Point::NoUpstream, nobody);
         let raced = matches!(outcome, Outcome::Broken { begun: false, reused: true });
         self.add(Point::RaceLost, raced);

@@ -79,7 +79,7 @@ fn serve(rig: &mut Rig<server::Machine>, trace: &mut Trace, piece: usize) {
                 }
                 server::Action::Malformed(reason) => {
                     trace.push(format!("{action:?}"));
-                    rig.respond(reason.told().status, &[("content-length", "2")], false);
+                    rig.respond(reason.codes().status, &[("content-length", "2")], false);
                     rig.body(b"no", true);
                 }
                 server::Action::Finished

@@ -154,7 +154,7 @@ fn fin_during_a_pipelined_request_leaves_earlier_responses_intact() {
     rig.input(Input::Eof);
     let [finish, closed] = parting(Reason::ConnectionLost);
     assert_eq!(rig.actions(), [Action::Canceled(Reason::Canceled), finish, closed]);
-    assert!(!rig.machine.was_cut());
+    assert!(!rig.machine.was_truncated());
 }
 
 /// A client may stop sending its body when it sees an early response (RFC 9112, section 9.5).

@@ -67,7 +67,7 @@ fn serve(machine: &mut Machine, action: Action) {
         }
         Action::Trailers(stream, fields) => say(Input::Trailers(stream, fields)),
         Action::Malformed(stream, reason) => {
-            let head = head(reason.told().status, Fields::new());
+            let head = head(reason.codes().status, Fields::new());
             say(Input::Respond { stream, head, end: true });
         }
         Action::Canceled(stream, _) => say(Input::Abort(stream)),

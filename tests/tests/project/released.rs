@@ -21,7 +21,7 @@ fn released_flags_keys_metrics_paths_and_error_codes_still_exist(on: &'static Ru
         ["server", "agent", "forward", "cluster"].iter().flat_map(|process| keys(on, process)),
     );
     now.extend(told_by_a_node(on));
-    now.extend(Reason::ALL.iter().map(|reason| format!("code {}", reason.told().code)));
+    now.extend(Reason::ALL.iter().map(|reason| format!("code {}", reason.codes().code)));
     let released = fs::read_to_string(LIST).expect("released.txt is readable");
     let gone: Vec<&str> = released.lines().filter(|line| !now.contains(*line)).collect();
     assert!(

@@ -22,7 +22,7 @@ fn written() -> Vec<Row> {
 
 fn coded() -> Vec<Row> {
     let row = |reason: &Reason| {
-        let told = reason.told();
+        let told = reason.codes();
         (told.code.to_owned(), told.status, told.close, told.rpc)
     };
     Reason::ALL.iter().map(row).collect()
@@ -48,7 +48,7 @@ fn http_to_grpc_status_mapping_matches_the_spec() {
     let number = |cell: &String| cell.parse::<u16>().expect("a status is a number");
     let rows = table::rows(&page, "HTTP status");
     let written: BTreeSet<_> = rows.iter().map(|row| (number(&row[0]), number(&row[1]))).collect();
-    let told = Reason::ALL.iter().map(|reason| reason.told());
+    let told = Reason::ALL.iter().map(|reason| reason.codes());
     let coded: BTreeSet<_> = told.map(|told| (told.status, u16::from(told.grpc()))).collect();
     assert_eq!(written, coded);
 }
@@ -59,11 +59,11 @@ fn error_codes_and_rpc_codes_are_unique() {
     assert_eq!(codes.len(), Reason::ALL.len());
     for (at, reason) in Reason::ALL.into_iter().enumerate() {
         assert_eq!(
-            usize::from(reason.told().rpc),
+            usize::from(reason.codes().rpc),
             at,
             "the index of {reason:?} must be its RPC code"
         );
-        assert_eq!(Reason::from_rpc(u64::from(reason.told().rpc)), reason);
+        assert_eq!(Reason::from_rpc(u64::from(reason.codes().rpc)), reason);
     }
 }
 

@@ -68,7 +68,7 @@ fn routing_vectors_yield_the_expected_endpoint_or_error() {
     for case in cases() {
         let got = match endpoint_of(&case.head) {
             Ok(endpoint) => endpoint.as_str().to_owned(),
-            Err(reason) => format!("!{}", reason.told().code),
+            Err(reason) => format!("!{}", reason.codes().code),
         };
         if got != case.outcome {
             wrong.push(format!("{}: expected {}, got {got}", case.name, case.outcome));

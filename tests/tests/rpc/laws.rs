@@ -85,13 +85,13 @@ struct End {
 }
 
 impl End {
-    fn was_cut(&self) -> bool {
+    fn was_truncated(&self) -> bool {
         let cut = |item: &Item| matches!(item, Item::Reset(_));
         self.said.iter().chain(&self.heard).any(cut)
     }
 
     fn may_speak(&self) -> bool {
-        !over(&self.said) && !self.was_cut()
+        !over(&self.said) && !self.was_truncated()
     }
 }
 
@@ -215,7 +215,7 @@ impl World {
                     other => panic!("{other:?}"),
                 };
                 let end = &mut self.calls.get_mut(&stream).expect("a call that was opened")[at];
-                assert!(!end.was_cut(), "{event:?} after a reset");
+                assert!(!end.was_truncated(), "{event:?} after a reset");
                 note(&mut end.heard, &event);
                 match event {
                     StreamEvent::Data { bytes, .. } => end.unread += bytes.len(),
@@ -233,7 +233,7 @@ impl World {
     fn check(&self, at: usize) {
         for ends in self.calls.values() {
             let (speaker, hearer) = (&ends[1 - at], &ends[at]);
-            let cut = hearer.was_cut() || speaker.was_cut();
+            let cut = hearer.was_truncated() || speaker.was_truncated();
             assert!(cut || begins(&speaker.said, &hearer.heard), "{speaker:?} {hearer:?}");
         }
         // Count credit separately for each side, over the calls that this side considers open. The
@@ -250,8 +250,8 @@ impl World {
     fn granted(&self, at: usize, count: impl Fn(&End, &End) -> bool) -> usize {
         let calls = self.calls.values().map(|ends| (&ends[1 - at], &ends[at]));
         let open = calls.filter(|(speaker, hearer)| {
-            !speaker.was_cut()
-                && !hearer.was_cut()
+            !speaker.was_truncated()
+                && !hearer.was_truncated()
                 && !over(&hearer.heard)
                 && count(speaker, hearer)
         });
@@ -279,10 +279,10 @@ impl World {
         for (id, ends) in &self.calls {
             for at in [0, 1] {
                 let (said, heard) = (&ends[1 - at].said, &ends[at].heard);
-                if !ends[at].was_cut() && !ends[1 - at].was_cut() {
+                if !ends[at].was_truncated() && !ends[1 - at].was_truncated() {
                     assert_eq!(said, heard, "{id:?}");
                 } else {
-                    assert!(ends[at].was_cut() || over(heard), "{id:?}: {heard:?}");
+                    assert!(ends[at].was_truncated() || over(heard), "{id:?}: {heard:?}");
                 }
             }
         }

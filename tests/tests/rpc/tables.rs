@@ -121,7 +121,7 @@ fn outcome(machine: &mut Tunnel, bytes: &[u8]) -> String {
     feed(machine, bytes);
     let (told, sent) = (actions(machine), messages(machine));
     match told.last() {
-        Some(Action::Closed(reason)) => reason.told().code.into(),
+        Some(Action::Closed(reason)) => reason.codes().code.into(),
         Some(_) => "reported".into(),
         None if !machine.is_peer_healthy() || machine.take_access().is_some() => "reported".into(),
         None if sent.is_empty() => "ignored".into(),

@@ -240,7 +240,7 @@ fn show(action: &Action<u64>) -> String {
         Action::Token(token) => format!("token {}", token.as_bytes().escape_ascii()),
         Action::Shortcut(InstanceId(first), wanted) => format!("shortcut {first} {wanted}"),
         Action::Paused(paused) => format!("paused {paused}"),
-        Action::Closed(reason) => format!("closed {}", reason.told().code),
+        Action::Closed(reason) => format!("closed {}", reason.codes().code),
     }
 }
 
@@ -257,7 +257,7 @@ fn show_word(word: &StreamEvent) -> String {
         StreamEvent::Trailers(fields) => format!("trailers{}", list(fields)),
         StreamEvent::Reset(Reset { reason, started }) => {
             let started = if *started { "started" } else { "not-started" };
-            format!("reset {} {started}", reason.told().code)
+            format!("reset {} {started}", reason.codes().code)
         }
         StreamEvent::Credit(count) => format!("credit {count}"),
     }
@@ -283,7 +283,7 @@ fn fields(text: &str) -> Fields {
 }
 
 fn reason(code: &str) -> Reason {
-    *Reason::ALL.iter().find(|reason| reason.told().code == code).unwrap()
+    *Reason::ALL.iter().find(|reason| reason.codes().code == code).unwrap()
 }
 
 /// Parses a vector's byte notation: hexadecimal pairs, quoted text, and `N*HH` for a repeated byte.

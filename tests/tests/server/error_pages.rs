@@ -98,7 +98,7 @@ fn error_reported_by_the_agent_gets_an_html_error_page() {
             rig.pass(Duration::from_millis(200));
         }
         let text = rig.text(client);
-        assert!(text.contains(title) && text.contains(reason.told().code), "{text}");
+        assert!(text.contains(title) && text.contains(reason.codes().code), "{text}");
     }
 }
 

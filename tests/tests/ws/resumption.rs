@@ -20,7 +20,7 @@ fn next_output(machine: &mut Machine, now: Instant) -> Option<String> {
             format!("write{}", HEXLOWER.encode(&bytes))
         }
         Action::Read(_) => return next_output(machine, now),
-        Action::Closed(End::Reset(reason)) => format!("closed{}", reason.told().code),
+        Action::Closed(End::Reset(reason)) => format!("closed{}", reason.codes().code),
         Action::Closed(end) => format!("closed{end:?}").to_lowercase(),
     })
 }
@@ -38,7 +38,7 @@ fn the_agent_behaves_as_in_the_vectors() {
             }
             let (word, rest) = line.split_once(' ').unwrap_or((line, ""));
             let bytes = || HEXLOWER.decode(rest.replace(' ', "").as_bytes()).unwrap()[..].into();
-            let reason = Reason::ALL.into_iter().find(|reason| reason.told().code == rest);
+            let reason = Reason::ALL.into_iter().find(|reason| reason.codes().code == rest);
             match word {
                 "<" | "end" => machine.receive(now, bytes(), word == "end"),
                 "read" | "read-fin" => machine.send(now, bytes(), word == "read-fin"),

@@ -54,7 +54,7 @@ fn run(role: Role, bytes: &[u8], size: usize) -> (String, Vec<u8>) {
             Action::MessageEnd { kind } => (format!("end {}", name(kind)), String::new()),
             Action::Pong(payload) => ("pong".to_owned(), hex(&payload)),
             Action::Finish => ("finish".to_owned(), String::new()),
-            Action::Closed(reason) => (format!("closed {}", reason.told().code), String::new()),
+            Action::Closed(reason) => (format!("closed {}", reason.codes().code), String::new()),
         };
         match heard.last_mut() {
             Some((last, all)) if *last == what && !more.is_empty() => all.push_str(&more),
@@ -135,8 +135,8 @@ fn close_reasons_round_trip_or_become_a_normal_closure() {
         us.handle(NOW, Input::Close(reason));
         let frame: Vec<u8> = us.outbox().pieces().flatten().copied().collect();
         let (heard, _) = run(Role::Server, &frame, frame.len());
-        let expected = if reason.told().close == 1000 { Reason::Closed } else { reason };
-        assert_eq!(heard, format!("finish, closed {}", expected.told().code));
+        let expected = if reason.codes().close == 1000 { Reason::Closed } else { reason };
+        assert_eq!(heard, format!("finish, closed {}", expected.codes().code));
     }
 }
 
@@ -188,7 +188,7 @@ fn handshake_requests_are_answered_as_in_the_spec_table() {
                 assert_eq!("101", outcome, "{what}");
                 assert_eq!(handshake::check(&key, &response), Ok(()));
             }
-            Err(reason) => assert_eq!(reason.told().code, outcome, "{what}"),
+            Err(reason) => assert_eq!(reason.codes().code, outcome, "{what}"),
         }
     }
 }
@@ -206,7 +206,8 @@ fn handshake_responses_are_validated_as_in_the_spec_table() {
             }
             None => ResponseHead::new(good.status, b"", change(&good.fields, &what)),
         };
-        let was = handshake::check(&key, &response).map_or_else(|r| r.told().code, |()| "accepted");
+        let was =
+            handshake::check(&key, &response).map_or_else(|r| r.codes().code, |()| "accepted");
         assert_eq!(was, outcome, "{what}");
     }
 }

@@ -46,7 +46,7 @@ fn next_event(stream: &mut Stream, clean: bool) -> Option<String> {
     std::iter::from_fn(|| stream.poll()).find_map(|action| match action {
         Action::Data { end: true, .. } => Some("end".into()),
         Action::Data { bytes, .. } => Some(format!("data \"{}\"", bytes.escape_ascii())),
-        Action::Reset(reason) => Some(format!("reset {}", reason.told().code)),
+        Action::Reset(reason) => Some(format!("reset {}", reason.codes().code)),
         Action::Closed if clean => Some("clean".into()),
         Action::Written(_) | Action::Finish | Action::Closed => None,
     })
@@ -66,7 +66,7 @@ fn tcp_over_websocket_matches_the_test_vectors() {
                 ("fin", _) => stream.event(NOW, Event::Eof),
                 ("say", Some(("data", text))) => stream.send(NOW, bytes(text), false),
                 ("say", Some((_, code))) => {
-                    let reason = Reason::ALL.into_iter().find(|one| one.told().code == code);
+                    let reason = Reason::ALL.into_iter().find(|one| one.codes().code == code);
                     stream.abort(NOW, reason.unwrap());
                 }
                 ("say", None) => stream.send(NOW, BytesMut::new(), true),

@@ -328,7 +328,7 @@ impl MetricWriter<'_> {
     /// Encodes one counter per error code, including zero counts, so that each series exists before
     /// its first increment.
     fn by_code(&mut self, name: &str, help: &str, counts: &ByReason) -> Result {
-        let values = Reason::ALL.map(|reason| (reason.told().code, counts.get(reason)));
+        let values = Reason::ALL.map(|reason| (reason.codes().code, counts.get(reason)));
         self.counters(name, help, None, "code", values)
     }
 

@@ -174,7 +174,7 @@ impl Verifier {
     fn answer(&mut self, check: TokenCheck, found: Result<Principal, Refusal>) {
         if let Err(why) = &found {
             let throttle = self.log_throttles.entry((check.port(), why.category())).or_default();
-            if let Some(suppressed) = throttle.tell(self.io.clock.now(), LOG_INTERVAL) {
+            if let Some(suppressed) = throttle.admit(self.io.clock.now(), LOG_INTERVAL) {
                 log::token_refused(check.port(), why, suppressed);
             }
         }

@@ -37,7 +37,7 @@ pub fn event(event: &LogEvent) {
             info!(target: UPSTREAM, %endpoint, %peer, subject, "upstream registered");
         }
         LogEvent::Unregistered { endpoint, reason } => {
-            let (code, hint) = (reason.told().code, mtu_hint(*reason));
+            let (code, hint) = (reason.codes().code, mtu_hint(*reason));
             let reason = describe_departure(*reason);
             info!(target: UPSTREAM, %endpoint, code, %reason, hint, "upstream gone");
         }
@@ -184,7 +184,7 @@ fn agent_refused(event: &LogEvent) {
     };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
     let subject = Some(subject.as_str()).filter(|subject| !subject.is_empty());
-    let (code, reason) = (reason.told().code, describe_refusal(Port::Upstream, *reason));
+    let (code, reason) = (reason.codes().code, describe_refusal(Port::Upstream, *reason));
     warn!(
         target: UPSTREAM,
         port = "upstream", %endpoint, subject, %peer, code, reason, suppressed, "refused"
@@ -195,7 +195,7 @@ fn agent_refused(event: &LogEvent) {
 fn denied(event: &LogEvent) {
     let LogEvent::Denied { endpoint, rule, client, reason, suppressed } = event else { return };
     let suppressed = Some(*suppressed).filter(|count| *count > 0);
-    let code = reason.told().code;
+    let code = reason.codes().code;
     info!(
         target: PROCESS,
         %endpoint, %rule, %client, code, suppressed, "refused by a rule for endpoints"
@@ -204,7 +204,7 @@ fn denied(event: &LogEvent) {
 
 /// Logs a refused peer under the log target that corresponds to the port.
 fn refused(port: Port, peer: SocketAddr, reason: Reason, suppressed: Option<u64>) {
-    let (code, reason) = (reason.told().code, describe_refusal(port, reason));
+    let (code, reason) = (reason.codes().code, describe_refusal(port, reason));
     for_port!(warn, port, %peer, code, reason, suppressed, "refused");
 }
 
@@ -241,7 +241,7 @@ fn request_event(request: &Request) {
         path = %request.path,
         http = if request.http2 { 2 } else { 1 },
         status = request.status,
-        code = request.reason.map(|reason| reason.told().code),
+        code = request.reason.map(|reason| reason.codes().code),
         refused_by = request.refused_by.as_deref(),
         bytes_in = request.bytes_in,
         bytes_out = request.bytes_out,

@@ -103,7 +103,7 @@ pub fn describe(failure: &Failure, server: &str) -> String {
             format!("the connection was reset because it could not be resumed: {why}")
         }
         Failure::Reset(reason) => {
-            format!("the connection was reset: {reason} ({})", reason.told().code)
+            format!("the connection was reset: {reason} ({})", reason.codes().code)
         }
         Failure::Canceled => "the client reset the connection".into(),
         Failure::Stopped => "the connection was still open at the end of grace-period".into(),

@@ -22,7 +22,7 @@ macro_rules! log_event {
             }
             Event::ShortcutClosed { shortcut, reason, .. } => {
                 let Shortcut { endpoint, node, kind, .. } = shortcut;
-                let (node, kind, code) = (node.as_str(), kind.name(), reason.told().code);
+                let (node, kind, code) = (node.as_str(), kind.name(), reason.codes().code);
                 info!(
                     target: $part.name(), endpoint = %name(endpoint), node, kind, code, %reason,
                     "shortcut closed"

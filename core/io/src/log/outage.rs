@@ -103,7 +103,7 @@ pub(crate) const fn is_denial(fault: Fault) -> bool {
 /// Describes the server's permanent rejection of `endpoint`.
 pub fn refusal(status: u16, code: &str, endpoint: &str) -> String {
     let code = escape(code);
-    let is = |reason: Reason| code == reason.told().code;
+    let is = |reason: Reason| code == reason.codes().code;
     let hint = match () {
         () if is(Reason::MissingEndpoint) => PROXY_PORT.into(),
         // Pico's agent sends valid requests, so a bad request means that the port expects TLS.

@@ -188,18 +188,18 @@ impl Session {
         }
         Err(match serde_json::from_slice::<api::Error>(&body) {
             Ok(api::Error { code, .. })
-                if !self.prefix.is_empty() && code == Reason::MissingEndpoint.told().code =>
+                if !self.prefix.is_empty() && code == Reason::MissingEndpoint.codes().code =>
             {
                 io::Error::new(io::ErrorKind::Unsupported, NO_TENANT_API)
             }
             Ok(api::Error { error, code, .. }) => {
-                let unknown = code == Reason::NotFound.told().code;
+                let unknown = code == Reason::NotFound.codes().code;
                 let kind = if unknown { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
                 // Suggest a token only if one could help. A node without `admin.auth.*` keys
                 // returns the same error code but accepts no token. Detect that case by the key
                 // prefix alone, because the rest of the message differs between versions.
                 let lacks =
-                    code == Reason::Unauthenticated.told().code && !error.contains("admin.auth.");
+                    code == Reason::Unauthenticated.codes().code && !error.contains("admin.auth.");
                 let hint = if lacks { self.credentials.hint() } else { String::new() };
                 let message = format!("{} ({}){hint}", escape(&error), escape(&code));
                 io::Error::new(kind, Rejection { code: (*code).to_owned(), message })

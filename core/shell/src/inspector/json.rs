@@ -76,7 +76,7 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
         let reason = end.reason?;
         let needs_login = reason == pico_core::Reason::Unauthenticated;
         let message = if needs_login { "login required".into() } else { reason.to_string() };
-        Some(json!({ "code": reason.told().code, "message": message, "detail": end.detail }))
+        Some(json!({ "code": reason.codes().code, "message": message, "detail": end.detail }))
     });
     let last_fields = [progress.response.trailers.as_ref(), entry.response().map(|it| &it.fields)];
     let grpc_status = last_fields.into_iter().flatten().find_map(|it| it.get("grpc-status"));

@@ -164,7 +164,7 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
     };
     let request_id = head.fields.get("x-request-id").map(text).unwrap_or_default();
     let mut reply = answer::error_with_message(reason, &message, &request_id);
-    reply.0.fields.push(rules::ERROR.as_bytes(), reason.told().code.as_bytes());
+    reply.0.fields.push(rules::ERROR.as_bytes(), reason.codes().code.as_bytes());
     wire::mark(&mut reply.0.fields, allow.groups());
     Err(Denial::Reply(Box::new(reply), Some(reason)))
 }
@@ -198,7 +198,7 @@ pub(super) fn refusal(
     if let Some((name, value)) = hint {
         head.fields.set(name.as_bytes(), value.as_bytes());
     }
-    head.fields.push(rules::ERROR.as_bytes(), reason.told().code.as_bytes());
+    head.fields.push(rules::ERROR.as_bytes(), reason.codes().code.as_bytes());
     (head, bytes)
 }
 

@@ -156,7 +156,7 @@ fn redirect(link: &PrivateLink, request: &Fields, seconds: u64) -> Denial {
 fn refusal(request: &Fields, Problem { title, page, error }: Problem) -> Denial {
     let id = request.get("x-request-id").map(text).unwrap_or_default();
     let reply = if is_navigation(request) {
-        let codes = Reason::Forbidden.told();
+        let codes = Reason::Forbidden.codes();
         let html = ErrorPage::default().render([&codes.status, &codes.code, &title, &page, &id]);
         let mut reply = answer::plain(codes.status, &html);
         reply.0.fields.set(b"content-type", b"text/html; charset=utf-8");

@@ -87,7 +87,7 @@ impl Handshake {
     pub(super) fn poll(&mut self, io: &mut Io) -> Option<Result<Option<Grant>, Failure>> {
         if let Some(failure) = self.failure.take() {
             // A partly received error response is more informative.
-            let HandshakeEvent::Refused(refusal) = self.machine.give_up(Reason::Closed) else {
+            let HandshakeEvent::Refused(refusal) = self.machine.abort(Reason::Closed) else {
                 return Some(Err(failure));
             };
             return Some(Err(self.refused(&refusal)));
@@ -126,9 +126,9 @@ impl Handshake {
         let code = refusal.code();
         // The endpoint ID in the path is valid, so the node has rejected `tcp::NO_ENDPOINT`, or the
         // path for resuming.
-        if code == Reason::InvalidEndpoint.told().code {
+        if code == Reason::InvalidEndpoint.codes().code {
             Failure::Unsupported
-        } else if self.resumes && code == ResumeReason::Replaced.to_wire().told().code {
+        } else if self.resumes && code == ResumeReason::Replaced.to_wire().codes().code {
             Failure::Replaced
         } else {
             Failure::Refused { status: refusal.status, body: refusal.body.to_vec() }

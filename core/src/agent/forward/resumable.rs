@@ -229,7 +229,7 @@ impl Resumable {
         match action {
             Action::Finish => io.finish(*conn),
             Action::Closed => {
-                io.close(*conn, stream.was_cut());
+                io.close(*conn, stream.was_truncated());
                 self.socket = None;
             }
             _ if matches!(self.stage, Stage::Closing(_)) => {}

@@ -178,7 +178,7 @@ impl Session {
         if let Action::Reset(reason) = action {
             self.abort(io, Failure::Reset(reason));
         } else if action == Action::Closed {
-            io.close(conn, stream.was_cut());
+            io.close(conn, stream.was_truncated());
             self.server = Server::Closed;
         } else {
             let client = self.client.as_mut().map(|(_, stream)| stream);
@@ -194,7 +194,7 @@ impl Session {
         if let Action::Reset(_) = action {
             self.abort(io, Failure::Canceled);
         } else if action == Action::Closed {
-            io.close(*conn, stream.was_cut());
+            io.close(*conn, stream.was_truncated());
             self.client = None;
         } else if let (Server::Resumable(server), false) =
             (&mut self.server, action == Action::Finish)

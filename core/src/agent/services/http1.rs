@@ -369,7 +369,7 @@ impl Http1 {
     /// Closes a connection and removes it from its pool. Returns the call that was using it.
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) -> Option<CallId> {
         let local = self.conns.remove(conn)?;
-        io.close(conn, local.is(client::Machine::is_idle), local.was_cut());
+        io.close(conn, local.is(client::Machine::is_idle), local.was_truncated());
         if let Some(pool) = self.pools.get_mut(&local.service) {
             pool.backlog.forget(conn);
             if local.call.is_none() && pool.remove_idle(io.now(), conn) {

@@ -152,12 +152,14 @@ impl Http2 {
     /// would allow a retry. Another service may have stopped responding, while the kernel still
     /// accepts its connections.
     fn needs_preface(&self, backend: BackendKey, peer: Peer) -> bool {
-        peer.is_some() || self.established(backend, peer).any(|(_, http)| http.is_silent())
+        peer.is_some() || self.established(backend, peer).any(|(_, http)| http.is_unresponsive())
     }
 
     /// Returns whether the waiting calls depend on the HTTP/2 preface of a new connection.
     fn awaits_preface(&self, backend: BackendKey, peer: Peer) -> bool {
-        let is_new = |http: &Machine| !http.is_silent() && !http.is_greeted() && !http.is_leaving();
+        let is_new = |http: &Machine| {
+            !http.is_unresponsive() && !http.has_received_preface() && !http.is_draining()
+        };
         self.needs_preface(backend, peer)
             && self.established(backend, peer).any(|(_, http)| is_new(http))
     }
@@ -169,7 +171,8 @@ impl Http2 {
         let upload = upload.filter(|_| !self.sharing.at(backend).dial_failed);
         self.established(backend, request.peer()).find_map(|(conn, http)| {
             let stream = http.next_stream()?;
-            let responds = !http.is_silent() && (!needs_preface || http.is_greeted());
+            let responds =
+                !http.is_unresponsive() && (!needs_preface || http.has_received_preface());
             (responds && upload.is_none_or(|head| http.has_window_for(head)))
                 .then_some((conn, stream))
         })
@@ -377,8 +380,11 @@ impl Http2 {
                         cx.calls.get_mut(id).is_some_and(|call| call.request.retries() > 0);
                     let may_retry = !retried || http.next_stream().is_none();
                     if reason == Reason::BadResponse {
-                        let cause =
-                            if http.is_greeted() { Cause::BadHttp2 } else { Cause::NoHttp2 };
+                        let cause = if http.has_received_preface() {
+                            Cause::BadHttp2
+                        } else {
+                            Cause::NoHttp2
+                        };
                         cx.report_defect(id, Defect::for_response(cause));
                     }
                     if cx.fail(id, reason, may_retry, started) {
@@ -391,7 +397,7 @@ impl Http2 {
                     // just be slow to send its HTTP/2 preface.
                     let is_late = matches!(reason, Reason::UpstreamTimeout | Reason::IdleTimeout);
                     let sharing = self.sharing.at_mut(backend);
-                    if shared.peer.is_some() && !is_late && !http.is_greeted() {
+                    if shared.peer.is_some() && !is_late && !http.has_received_preface() {
                         let peer = shared.peer;
                         self.fail_waiting(cx, backend, peer, reason);
                     } else if !shared.used && !is_late && !sharing.waiting.is_empty() {
@@ -406,7 +412,7 @@ impl Http2 {
                         // An in-process service has a connection for every client address, and a
                         // new one costs little. Before the preface, calls may be waiting for it.
                         let Limits { pool_timeout, idle_timeout, .. } = *self.limits;
-                        let is_cheap = shared.peer.is_some() && http.is_greeted();
+                        let is_cheap = shared.peer.is_some() && http.has_received_preface();
                         let keep = if is_cheap { pool_timeout } else { idle_timeout };
                         shared.due = Some(cx.io.now() + keep);
                     }
@@ -419,8 +425,8 @@ impl Http2 {
 
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) {
         let Some(shared) = self.conns.remove(conn) else { return };
-        let idle = shared.http.as_ref().is_some_and(|http| http.is_idle() && !http.is_leaving());
-        io.close(conn, idle, shared.was_cut());
+        let idle = shared.http.as_ref().is_some_and(|http| http.is_idle() && !http.is_draining());
+        io.close(conn, idle, shared.was_truncated());
         let all = &mut self.sharing.at_mut(shared.backend).conns;
         if let Some(conns) = all.get_mut(&shared.peer) {
             conns.retain(|other| *other != conn);

@@ -32,8 +32,8 @@ macro_rules! impl_connection {
                 self.$field.is_none()
             }
 
-            fn was_cut(&self) -> bool {
-                self.$field.as_ref().is_some_and(<$machine>::was_cut)
+            fn was_truncated(&self) -> bool {
+                self.$field.as_ref().is_some_and(<$machine>::was_truncated)
             }
         }
     };

@@ -269,7 +269,7 @@ impl Tcp {
             }
             match stream.poll() {
                 Some(tcp::Action::Finish) => cx.io.push(Action::Finish(conn)),
-                Some(tcp::Action::Closed) => cx.io.close_socket(conn, stream.was_cut()),
+                Some(tcp::Action::Closed) => cx.io.close_socket(conn, stream.was_truncated()),
                 Some(action) => session.on_socket_event(cx, *call, action),
                 None => {
                     *due = session.machine.deadline();
@@ -315,7 +315,7 @@ impl Tcp {
         let local = self.conns.remove(conn)?;
         debug_assert!(local.session.is_none(), "a connection outlives its session");
         let unsent = local.outbox().is_some_and(|outbox| !outbox.is_empty());
-        io.close(conn, false, unsent || local.was_cut());
+        io.close(conn, false, unsent || local.was_truncated());
         local.call
     }
 }

@@ -384,15 +384,15 @@ impl Tunnels {
         let (status, mut code) = (refusal.status, refusal.code());
         // A rejection is permanent only if it comes from a Pico node. One from a proxy in front of
         // the node may be transient.
-        let lasts = Refusal::lasts(status) && refusal.is_from_node();
+        let lasts = Refusal::is_permanent(status) && refusal.is_from_node();
         // If the agent has been online before, `bad_request` is not permanent: this one node may
         // have switched to TLS.
-        let lasts = lasts && !(self.ever_online && code == Reason::BadRequest.told().code);
+        let lasts = lasts && !(self.ever_online && code == Reason::BadRequest.codes().code);
         // The server has accepted this listener before, so the cause may pass: a node's clock can
         // jump, and its keys or rules can be wrong for a while.
         let lasts = lasts && !self.group(at).was_online;
         // A node without TCP support takes the end of the path for a part of the endpoint ID.
-        if self.group(at).tcp.is_some() && code == Reason::InvalidEndpoint.told().code {
+        if self.group(at).tcp.is_some() && code == Reason::InvalidEndpoint.codes().code {
             let left = &mut self.group_mut(at).unsupported_left;
             if *left != Some(0) {
                 *left = left.map(|left| left - 1);

@@ -110,7 +110,7 @@ impl Machine {
             }
             Err(DecryptError::Strange { anyone }) => {
                 self.counts.unopened += 1;
-                if anyone && self.unopened.tell(self.now(), QUIET).is_some() {
+                if anyone && self.unopened.admit(self.now(), QUIET).is_some() {
                     self.act(Action::Unopened(from));
                 }
                 None

@@ -369,7 +369,7 @@ impl History {
                 let is_offline =
                     |id: &EndpointId| !self.online.contains(id) && !self.tunnels.contains_key(id);
                 if let Some(endpoint) = self.store.sweep(now, |id| is_ready && is_offline(id)).pop()
-                    && let Some(suppressed) = self.full.tell(now.instant, SWEEP_INTERVAL)
+                    && let Some(suppressed) = self.full.admit(now.instant, SWEEP_INTERVAL)
                 {
                     let event = Event::HistoryFull { endpoint, suppressed };
                     self.actions.push_back(Action::Event(event));

@@ -170,7 +170,7 @@ macro_rules! impl_protocol {
             }
 
             fn is_cut(&self) -> bool {
-                self.was_cut() || !self.outbox().is_empty()
+                self.was_truncated() || !self.outbox().is_empty()
             }
         }
     };
@@ -394,7 +394,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Returns whether the connection was closed with unsent data in the outbox.
-    pub(super) fn was_cut(&self) -> bool {
+    pub(super) fn was_truncated(&self) -> bool {
         self.lost > 0
     }
 

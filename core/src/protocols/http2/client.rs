@@ -171,14 +171,14 @@ impl Machine {
     /// Returns the stream ID for the next request, or `None` if no request can start now.
     ///
     /// No request can start while the server's stream limit is reached, or once the connection [is
-    /// closing](Self::is_leaving). The same applies while the connection's send window is
+    /// closing](Self::is_draining). The same applies while the connection's send window is
     /// exhausted, because a request that the service does not read could block the new one.
     pub fn next_stream(&self) -> Option<StreamId> {
         let streams = self.conn.streams.len() + self.conn.pending_resets.len();
         let full =
             streams >= usize::try_from(self.conn.streams_max).ok()? || self.conn.sender.window <= 0;
         let next = if self.conn.last == 0 { 1 } else { self.conn.last + 2 };
-        (!full && !self.is_leaving()).then_some(next)
+        (!full && !self.is_draining()).then_some(next)
     }
 
     /// Returns whether the body of a request with this head can share the connection's send window
@@ -200,23 +200,20 @@ impl Machine {
 
     /// Returns whether the connection is closing or has run out of stream IDs, so that new requests
     /// need another connection.
-    #[doc(alias = "is_draining")]
-    pub fn is_leaving(&self) -> bool {
+    pub fn is_draining(&self) -> bool {
         self.conn.eof || self.conn.lifecycle != Lifecycle::Open || self.conn.last >= MAX_31 - 1
     }
 
     /// Returns whether the server has sent a valid HTTP/2 frame. If the connection fails before
     /// that, the server may not support HTTP/2.
-    #[doc(alias = "received_preface")]
-    pub fn is_greeted(&self) -> bool {
+    pub fn has_received_preface(&self) -> bool {
         self.conn.greeted
     }
 
     /// Returns whether the server is unresponsive: it has sent nothing for a while, even after a
     /// liveness probe. It may be overloaded or unreachable. Prefer another connection until the
     /// server sends data again.
-    #[doc(alias = "is_unresponsive")]
-    pub fn is_silent(&self) -> bool {
+    pub fn is_unresponsive(&self) -> bool {
         self.conn.silence == Silence::Unresponsive
     }
 
@@ -228,9 +225,8 @@ impl Machine {
     /// Returns whether the connection was closed with unsent data. If so, the caller must cancel
     /// any [`Action::Finish`] that the driver has not processed yet, because a FIN would make the
     /// truncated output appear complete.
-    #[doc(alias = "was_truncated")]
-    pub fn was_cut(&self) -> bool {
-        self.conn.was_cut()
+    pub fn was_truncated(&self) -> bool {
+        self.conn.was_truncated()
     }
 
     /// Opens a stream and writes the request head.

@@ -380,7 +380,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Returns whether the connection was closed with unsent data in the outbox.
-    pub(super) fn was_cut(&self) -> bool {
+    pub(super) fn was_truncated(&self) -> bool {
         self.lost > 0
     }
 }

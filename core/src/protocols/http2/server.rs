@@ -219,9 +219,8 @@ impl Machine {
     /// Returns whether the connection was closed with unsent data. If so, the caller must cancel
     /// any [`Action::Finish`] that the driver has not processed yet, because a FIN would make the
     /// truncated output appear complete.
-    #[doc(alias = "was_truncated")]
-    pub fn was_cut(&self) -> bool {
-        self.conn.was_cut()
+    pub fn was_truncated(&self) -> bool {
+        self.conn.was_truncated()
     }
 
     fn read(&mut self) {

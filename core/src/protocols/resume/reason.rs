@@ -47,6 +47,6 @@ mod tests {
     #[test]
     fn reasons_keep_their_released_rpc_codes() {
         let reasons = [Departed, Moved, Gone, Replaced, Idle];
-        assert_eq!(reasons.map(|reason| reason.to_wire().told().rpc), [31, 35, 11, 47, 23]);
+        assert_eq!(reasons.map(|reason| reason.to_wire().codes().rpc), [31, 35, 11, 47, 23]);
     }
 }

@@ -136,7 +136,7 @@ impl<T: Copy> Machine<T> {
     pub(super) fn send_reset(&mut self, id: StreamId, reset: Reset) {
         self.sender.block(Kind::Reset, id, false, usize::MAX, |out| {
             out.extend_from_slice(&[u8::from(reset.started)]);
-            varint::put(out, u64::from(reset.reason.told().rpc));
+            varint::put(out, u64::from(reset.reason.codes().rpc));
         });
     }
 }

@@ -311,7 +311,7 @@ impl Stream {
 
     /// Returns whether the socket was closed with unsent output. If so, the owner must cancel an
     /// [`Action::Finish`] that the driver has not processed yet.
-    pub fn was_cut(&self) -> bool {
+    pub fn was_truncated(&self) -> bool {
         self.shutdown == Shutdown::Cut
     }
 

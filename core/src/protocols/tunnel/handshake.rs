@@ -34,7 +34,7 @@ pub struct Refusal {
     /// How long to wait before retrying (`Retry-After`, RFC 9110, section 10.2.3), or zero if
     /// unset.
     pub retry_after: Duration,
-    /// The start of the response body, if the status is [permanent](Refusal::lasts).
+    /// The start of the response body, if the status is [permanent](Refusal::is_permanent).
     pub body: BytesMut,
 }
 
@@ -55,8 +55,7 @@ pub enum HandshakeEvent {
 
 impl Refusal {
     /// Returns `true` if `status` is a permanent rejection, which a retry would not change.
-    #[doc(alias = "is_permanent")]
-    pub const fn lasts(status: u16) -> bool {
+    pub const fn is_permanent(status: u16) -> bool {
         matches!(status, 400 | 401 | 403)
     }
 
@@ -64,7 +63,7 @@ impl Refusal {
     /// that: API gateways also send codes, and a newer node can send unknown ones.
     pub(crate) fn is_from_node(&self) -> bool {
         let code = self.code();
-        let known = Reason::ALL.iter().any(|reason| reason.told().code == code);
+        let known = Reason::ALL.iter().any(|reason| reason.codes().code == code);
         let has = |key: &[u8]| memchr::memmem::find(&self.body, key).is_some();
         let is_foreign = has(b"\"message\"") || has(b"\"msg\"");
         !is_foreign && (known || !code.is_empty() && has(b"\"request_id\""))
@@ -137,7 +136,7 @@ impl ClientHandshake {
         }
         let mut http = client::Machine::new(now, limits);
         http.handle(now, client::Input::Request { head, end: false, upgrade: true });
-        Self { http, key, subprotocol, refusal: None, reads_body: Refusal::lasts }
+        Self { http, key, subprotocol, refusal: None, reads_body: Refusal::is_permanent }
     }
 
     /// Configures the handshake for a link to another node, so that it also reads the body of a 503
@@ -180,10 +179,10 @@ impl ClientHandshake {
                 client::Action::Response { head, end } => self.handle_response(now, head, end),
                 client::Action::Data { bytes, end } => self.handle_refusal_body(&bytes, end),
                 client::Action::Failed { reason, .. } | client::Action::Closed(reason) => {
-                    Some(self.give_up(reason))
+                    Some(self.abort(reason))
                 }
                 client::Action::Trailers(_) | client::Action::Idle => {
-                    Some(self.give_up(Reason::ProtocolError))
+                    Some(self.abort(Reason::ProtocolError))
                 }
                 client::Action::Taken(_) => None,
                 client::Action::Finish => Some(HandshakeEvent::Finish),
@@ -204,7 +203,7 @@ impl ClientHandshake {
         if status == 101 {
             return Some(match ws::handshake::check_with(&self.key, &head, self.subprotocol) {
                 Ok(()) => HandshakeEvent::Agreed(head),
-                Err(reason) => self.give_up(reason),
+                Err(reason) => self.abort(reason),
             });
         }
         if head.status.is_informational() {
@@ -227,13 +226,12 @@ impl ClientHandshake {
         let capacity = REFUSAL_MAX.saturating_sub(refusal.body.len());
         refusal.body.extend_from_slice(bytes.get(..capacity).unwrap_or(bytes));
         let whole = end || refusal.body.len() >= REFUSAL_MAX;
-        whole.then(|| self.give_up(Reason::Closed))
+        whole.then(|| self.abort(Reason::Closed))
     }
 
     /// Aborts the handshake and returns its outcome: the rejection as read so far, if there is one,
     /// or else a failure with `reason`.
-    #[doc(alias = "abort")]
-    pub fn give_up(&mut self, reason: Reason) -> HandshakeEvent {
+    pub fn abort(&mut self, reason: Reason) -> HandshakeEvent {
         self.refusal.take().map_or(HandshakeEvent::Failed(reason), HandshakeEvent::Refused)
     }
 

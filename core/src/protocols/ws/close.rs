@@ -16,7 +16,7 @@ pub(super) struct Close {
 /// Builds the Close frame payload for `reason`: the status code, followed by the stable error code
 /// as the reason text, which is more specific and human-readable.
 pub(super) fn body(reason: Reason) -> BytesMut {
-    let codes = reason.told();
+    let codes = reason.codes();
     let mut body = code_body(Some(codes.close));
     body.put_slice(codes.code.as_bytes());
     body
@@ -53,7 +53,7 @@ fn reason(code: u16, text: &[u8]) -> Reason {
         return Reason::Closed;
     }
     let named = |reason: &Reason| {
-        let codes = reason.told();
+        let codes = reason.codes();
         codes.close == code && codes.code.as_bytes() == text
     };
     Reason::ALL.into_iter().find(named).unwrap_or(match code {

@@ -75,7 +75,7 @@ pub(crate) fn render(
     Text { title, message, html }: &Text<'_>,
     request_id: &str,
 ) -> Reply {
-    let codes = reason.told();
+    let codes = reason.codes();
     let body = page.render_with([&codes.status, &codes.code, title, message, &request_id], html);
     let fields = &mut head.fields;
     fields.set(b"content-type", b"text/html; charset=utf-8");

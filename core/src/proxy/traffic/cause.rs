@@ -20,7 +20,7 @@ impl Cause {
         match self {
             Self::Service5xx => "service_5xx",
             Self::StreamReset => "stream_reset",
-            Self::Pico(reason) => reason.told().code,
+            Self::Pico(reason) => reason.codes().code,
         }
     }
 

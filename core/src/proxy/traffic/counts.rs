@@ -215,7 +215,7 @@ fn index(cause: Cause) -> usize {
     match cause {
         Cause::Service5xx => SERVICE_5XX,
         Cause::StreamReset => STREAM_RESET,
-        Cause::Pico(reason) => REASONS + usize::from(reason.told().rpc),
+        Cause::Pico(reason) => REASONS + usize::from(reason.codes().rpc),
     }
 }
 
@@ -284,7 +284,7 @@ mod tests {
         sparse.add(&other.to_sparse());
         assert_eq!(decoded.0, sparse.counts().0);
         assert_eq!((decoded.requests(), decoded.percentile(100)), (3, Some(70_000)));
-        assert!(decoded.codes().eq(Reason::ALL.map(|reason| (reason.told().code, 1))));
+        assert!(decoded.codes().eq(Reason::ALL.map(|reason| (reason.codes().code, 1))));
     }
 
     #[test]

@@ -153,7 +153,7 @@ impl Exchange {
         {
             call.record.reason = Some(reason);
             if call.record.status == 0 {
-                call.record.status = reason.told().status;
+                call.record.status = reason.codes().status;
             }
         }
         self.finish(client);

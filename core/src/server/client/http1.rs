@@ -323,8 +323,8 @@ impl Connection for Http1Connection {
         self.closed
     }
 
-    fn was_cut(&self) -> bool {
-        self.http.was_cut()
+    fn was_truncated(&self) -> bool {
+        self.http.was_truncated()
     }
 
     fn set_unix_time(&mut self, _now: Instant, unix_time: UnixTime) {

@@ -357,8 +357,8 @@ impl Connection for Http2Connection {
         self.closed
     }
 
-    fn was_cut(&self) -> bool {
-        self.http.was_cut()
+    fn was_truncated(&self) -> bool {
+        self.http.was_truncated()
     }
 
     fn set_unix_time(&mut self, _now: Instant, unix_time: UnixTime) {

@@ -427,8 +427,8 @@ impl Connection for TcpConnection {
         matches!(self.stage, Stage::Closed)
     }
 
-    fn was_cut(&self) -> bool {
-        self.stream.was_cut()
+    fn was_truncated(&self) -> bool {
+        self.stream.was_truncated()
     }
 
     fn set_unix_time(&mut self, _now: Instant, unix_time: UnixTime) {

@@ -50,11 +50,11 @@ impl Refusal {
 
     /// Returns the response in the format of `spec/errors.md`.
     pub(in crate::server) fn response(&self) -> Json {
-        pretty(self.reason.told().status, &self.fields())
+        pretty(self.reason.codes().status, &self.fields())
     }
 
     fn fields(&self) -> api::Error {
-        let (error, code) = (self.message.clone(), self.reason.told().code.into());
+        let (error, code) = (self.message.clone(), self.reason.codes().code.into());
         api::Error { error, code, request_id: String::new() }
     }
 }
@@ -84,7 +84,7 @@ pub(super) fn to_operator(
     match result {
         Ok(fields) => pretty(200, &Envelope { node, time, complete, missing, fields }),
         Err(refusal) => {
-            let (status, fields) = (refusal.reason.told().status, refusal.fields());
+            let (status, fields) = (refusal.reason.codes().status, refusal.fields());
             pretty(status, &Envelope { node, time, complete, missing, fields })
         }
     }

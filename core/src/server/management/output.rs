@@ -93,7 +93,7 @@ impl Error {
     }
 
     pub(in crate::server) fn of(reason: Reason, message: impl Into<String>) -> Self {
-        Self::new(reason.told().status, reason.told().code, message)
+        Self::new(reason.codes().status, reason.codes().code, message)
     }
 
     /// Returns whether a change on an unreachable node could have avoided the error.

@@ -125,7 +125,7 @@ impl Request {
                 tunnel,
                 start_ms: millis(attempt.began - trace.began),
                 duration_ms: millis(ended - attempt.began),
-                error: reset.map(|(_, reason)| reason.told().code.into()),
+                error: reset.map(|(_, reason)| reason.codes().code.into()),
             }
         };
         let protocol = trace.endpoint.as_ref().map_or(Protocol::Http, |key| key.protocol);

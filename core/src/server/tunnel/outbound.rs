@@ -194,7 +194,7 @@ impl OutboundLink {
                         let (code, mut known) =
                             (refusal.code(), [Reason::Overloaded, Reason::Draining].into_iter());
                         let reason = known
-                            .find(|reason| reason.told().code == code)
+                            .find(|reason| reason.codes().code == code)
                             .unwrap_or(Reason::UpstreamLost);
                         self.close_with_error(DisconnectReason::Status(refusal.status), reason);
                     }

@@ -369,7 +369,7 @@ impl Worker {
 
     fn remove(&mut self, conn: ConnId) {
         let Some(entry) = self.conns.remove(conn) else { return };
-        host::close(conn, entry.connection().was_cut(), &mut self.actions);
+        host::close(conn, entry.connection().was_truncated(), &mut self.actions);
         self.timer_queue.forget(conn);
         self.retired.remove(&conn);
         self.authorizer.forget(conn);
@@ -457,8 +457,9 @@ impl Machine for Worker {
     }
 
     fn poll(&mut self) -> Option<Action<Message>> {
-        let was_cut = |conn| self.conns.get(conn).is_some_and(|one| one.connection().was_cut());
-        host::retract_finish(&mut self.actions, was_cut);
+        let was_truncated =
+            |conn| self.conns.get(conn).is_some_and(|one| one.connection().was_truncated());
+        host::retract_finish(&mut self.actions, was_truncated);
         while self.actions.is_empty() && self.step() {}
         if self.actions.is_empty() {
             debug_assert!(self.health.is_idle() || self.loads.total() > 0, "an attempt leaked");

@@ -35,7 +35,7 @@ impl Refusals {
         } else if let LogEvent::AgentRefused { reason, suppressed, .. } = event {
             (self.throttle_port(Port::Upstream, *reason, now), suppressed)
         } else if let LogEvent::Denied { rule, reason, suppressed, .. } = event {
-            (self.rules.entry((rule.clone(), *reason)).or_default().tell(now, QUIET), suppressed)
+            (self.rules.entry((rule.clone(), *reason)).or_default().admit(now, QUIET), suppressed)
         } else {
             return true;
         };
@@ -48,7 +48,7 @@ impl Refusals {
         if reason == Reason::QuotaExceeded {
             return None;
         }
-        self.ports.entry((port, reason)).or_default().tell(now, QUIET)
+        self.ports.entry((port, reason)).or_default().admit(now, QUIET)
     }
 
     /// Throttles logging of an exceeded limit, across all owners. Returns the suppressed count if
@@ -61,12 +61,12 @@ impl Refusals {
             Limit::Tenant(TenantLimit::Endpoints) => Limit::Node(Quota::TokenEndpoints),
             Limit::Node(_) => limit,
         };
-        self.limits.entry(group).or_default().tell(now, QUIET)
+        self.limits.entry(group).or_default().admit(now, QUIET)
     }
 
     /// Throttles logging of suspended tenants' agents, whose retries must not hide other refusals.
     pub(super) fn throttle_suspension(&mut self, now: Instant) -> Option<u64> {
-        self.suspensions.tell(now, QUIET)
+        self.suspensions.admit(now, QUIET)
     }
 
     /// Returns whether to log a request that exceeded a quota. A few are logged each second, so

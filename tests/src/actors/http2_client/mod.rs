@@ -156,7 +156,7 @@ impl Http2Client {
     /// Assigns waiting requests to streams, opening a connection if none is usable.
     fn assign_streams(&mut self) {
         while let Some(id) = self.waiting.front().copied() {
-            let fine = |http: &http2::Machine| !http.is_leaving() && !http.is_silent();
+            let fine = |http: &http2::Machine| !http.is_draining() && !http.is_unresponsive();
             let usable = self.io.conns.iter().find(|(_, held)| fine(&held.machine));
             let capacity = usable
                 .map(|(conn, held)| (conn, held.machine.next_stream().filter(|_| held.is_open())));

@@ -59,8 +59,8 @@ fn malformed_request_closes_the_connection_and_never_reaches_the_service() {
     for (text, reason) in refused {
         let told = told(&(text.clone() + "helloGET / HTTP/1.1\r\nHost: a.x\r\n\r\n"));
         assert_eq!(told.service, "", "{text}");
-        assert_eq!(status(&told.client), reason.told().status, "{text}");
-        assert_eq!(code(&told.client), reason.told().code, "{text}");
+        assert_eq!(status(&told.client), reason.codes().status, "{text}");
+        assert_eq!(code(&told.client), reason.codes().code, "{text}");
         assert!(told.client.contains("\r\nConnection: close\r\n") && told.over, "{text}");
     }
     // A valid head is forwarded before the error in the body is found. The service must never

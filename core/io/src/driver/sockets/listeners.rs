@@ -99,7 +99,7 @@ impl<P: Platform> Listeners<P> {
                 Poll::Ready(Err(error)) if is_connection_error(&error) => {}
                 Poll::Ready(Err(error)) => {
                     self.retry_at = Some(now + RETRY_DELAY);
-                    if self.errors.tell(now, LOG_INTERVAL).is_some() {
+                    if self.errors.admit(now, LOG_INTERVAL).is_some() {
                         log::accept_failed(fault(&error));
                     }
                 }

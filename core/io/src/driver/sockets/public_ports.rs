@@ -93,7 +93,7 @@ impl<P: Platform> PublicPorts<P> {
                 Ok(accepted) => return accepted.ok_or(Stop::Pending),
                 Err(error) if is_connection_error(&error) => {}
                 Err(error) => {
-                    if self.errors.tell(now, LOG_INTERVAL).is_some() {
+                    if self.errors.admit(now, LOG_INTERVAL).is_some() {
                         log::accept_failed(fault(&error));
                     }
                     self.stalled.insert(number);

@@ -114,7 +114,7 @@ impl PendingHandshakes {
             // On an outbound connection, the state machine receives the TLS error and logs it.
             let Origin::Accepted(port, peer) = channel.origin() else { return None };
             let throttle = self.tls_throttles.entry((port, why)).or_default();
-            let suppressed = throttle.tell(now, REPORT_INTERVAL)?;
+            let suppressed = throttle.admit(now, REPORT_INTERVAL)?;
             return Some(LogEvent::TlsFailed { port, peer, why, suppressed });
         }
         let suppressed = self.record_failure(now)?;
@@ -131,13 +131,13 @@ impl PendingHandshakes {
     ) -> Option<(Rejection, u64)> {
         let rejection = channel.rejection(timed_out)?;
         let throttle = self.preface_throttles.entry(rejection).or_default();
-        Some((rejection, throttle.tell(now, REPORT_INTERVAL)?))
+        Some((rejection, throttle.admit(now, REPORT_INTERVAL)?))
     }
 
     /// Records a failed Noise handshake. Returns `None` if it should not be logged, or else the
     /// number of failures suppressed since the last report.
     pub(crate) fn record_failure(&mut self, now: Instant) -> Option<u64> {
-        self.throttle.tell(now, REPORT_INTERVAL)
+        self.throttle.admit(now, REPORT_INTERVAL)
     }
 }
 

@@ -381,7 +381,7 @@ impl Load {
         // This is the benchmark's own timeout. A timeout on a node arrives as a 504 response
         // instead.
         let late = reason == Reason::UpstreamTimeout;
-        let other = if late { UNANSWERED } else { reason.told().code };
+        let other = if late { UNANSWERED } else { reason.codes().code };
         self.counters.error(if cut { CUT } else { other });
     }
 

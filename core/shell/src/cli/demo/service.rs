@@ -138,7 +138,7 @@ impl App for Service {
         match action {
             http1::Action::Request(request) => self.serve(id, &request),
             http1::Action::Malformed(reason) => {
-                self.answer(id, reason.told().status, "malformed\n");
+                self.answer(id, reason.codes().status, "malformed\n");
             }
             http1::Action::Data { bytes, end } if task == Task::Echo => {
                 self.io.say(id, http1::Input::Data { bytes, end });

@@ -130,7 +130,7 @@ impl WebServer {
         match (error.filter(|it| !it.request_id.is_empty()), head.status.as_u16()) {
             (Some(error), _)
                 if origin.name.starts_with("*.")
-                    && *error.code == *Reason::MissingEndpoint.told().code =>
+                    && *error.code == *Reason::MissingEndpoint.codes().code =>
             {
                 Err(Problem::new(
                     "the web server replaces the Host header, which selects the endpoint",

@@ -362,7 +362,7 @@ fn wrap_line(line: &str, viewport: Viewport) -> Vec<String> {
 /// Describes why a request failed, or returns the error code if the description does not fit.
 fn describe_reason(reason: Reason, most: usize) -> String {
     let words = super::describe_failure(reason);
-    if measure_text_width(&words) <= most { words } else { reason.told().code.into() }
+    if measure_text_width(&words) <= most { words } else { reason.codes().code.into() }
 }
 
 /// Renders one row per listener. If not all rows fit, those with the most serious status come

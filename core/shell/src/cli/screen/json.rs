@@ -131,7 +131,7 @@ pub(super) fn request(request: &Request) -> Value {
         "event": if super::is_tcp(request) { "connection" } else { "request" },
         "request_id": id,
         "endpoint": endpoint,
-        "code": reason.map(|reason| reason.told().code),
+        "code": reason.map(|reason| reason.codes().code),
         "refused_by": refused_by,
         "bytes_in": bytes_in,
         "bytes_out": bytes_out,

@@ -157,7 +157,7 @@ fn refused_streams_and_streams_above_goaway_fail_as_unprocessed() {
         rig.actions(),
         [failed(1, lost, false), failed(3, lost, true), failed(7, lost, false)]
     );
-    assert!(rig.machine.is_leaving() && rig.machine.next_stream().is_none());
+    assert!(rig.machine.is_draining() && rig.machine.next_stream().is_none());
     rig.respond(5, &[(":status", "404")], true);
     let actions = rig.actions();
     assert_eq!(actions[1..], [Action::Finished(5), Action::Finish]);
@@ -305,7 +305,7 @@ fn client_respects_max_concurrent_streams() {
     rig.send(Kind::Settings, 0, 0, &[0, 3, 0, 0, 0, 1]);
     rig.ask("GET", &[], true);
     assert_eq!(rig.machine.next_stream(), None);
-    assert!(!rig.machine.is_leaving());
+    assert!(!rig.machine.is_draining());
     rig.frames();
     rig.respond(1, &[(":status", "204")], true);
     assert_eq!(rig.machine.next_stream(), Some(3));
@@ -348,7 +348,7 @@ fn no_stream_opens_after_the_server_closes_the_connection() {
     rig.respond(1, &[(":status", "200")], false);
     rig.send(Kind::Data, END_STREAM, 1, b"whole");
     rig.input(Input::Eof);
-    assert!(rig.machine.is_leaving() && rig.machine.next_stream().is_none());
+    assert!(rig.machine.is_draining() && rig.machine.next_stream().is_none());
     rig.actions();
     rig.input(Input::Credit(1, 5));
     let over = [Action::Finished(1), Action::Finish, Action::Closed(Reason::Closed)];
@@ -360,7 +360,7 @@ fn draining_client_finishes_requests_in_flight() {
     let mut rig = Rig::new();
     rig.ask("GET", &[], true);
     rig.input(Input::Drain);
-    assert!(rig.machine.is_leaving());
+    assert!(rig.machine.is_draining());
     let kinds = |frames: Vec<Frame>| frames.iter().map(|frame| frame.kind).collect::<Vec<_>>();
     assert_eq!(kinds(rig.frames()), [Kind::Headers]);
     rig.respond(1, &[(":status", "204")], true);
@@ -410,7 +410,7 @@ fn connection_is_retired_after_many_canceled_requests() {
         rig.send(Kind::Settings, ACK, 0, &[]);
         count += 1;
     }
-    assert!(rig.machine.is_leaving());
+    assert!(rig.machine.is_draining());
     assert_eq!(count, 91);
 }
 
@@ -420,7 +420,7 @@ fn silent_server_gets_a_liveness_probe() {
     let wait = |rig: &mut Rig| {
         rig.now = rig.now + Limits::default().silence_timeout;
         rig.machine.tick(rig.now);
-        (rig.frames(), rig.machine.is_silent())
+        (rig.frames(), rig.machine.is_unresponsive())
     };
     let asks = || Frame { kind: Kind::Settings, flags: 0, stream: 0, payload: Vec::new() };
     rig.ask("GET", &[], true);

@@ -100,7 +100,7 @@ fn draining_server_answers_requests_in_flight() {
     assert_eq!(actions[2..], [Action::Finished(1), Action::Finished(3), Action::Finish]);
     rig.input(Input::Eof);
     assert_eq!(rig.actions(), [Action::Closed(Reason::Closed)]);
-    assert!(!rig.machine.was_cut());
+    assert!(!rig.machine.was_truncated());
 }
 
 #[test]
@@ -205,7 +205,7 @@ fn slow_client_times_out_in_every_phase() {
     rig.wait(limits.write_timeout);
     let actions = [Action::Canceled(1, Reason::WriteTimeout), Action::Closed(Reason::WriteTimeout)];
     assert_eq!(rig.actions(), actions);
-    assert!(rig.machine.was_cut());
+    assert!(rig.machine.was_truncated());
 }
 
 #[test]

@@ -224,7 +224,7 @@ fn malformed_requests_are_reset_and_unacceptable_requests_get_an_error_status() 
             kind = Kind::Continuation;
         }
         assert_eq!(rig.actions(), [Action::Malformed(1, reason)], "{without}");
-        rig.respond(1, reason.told().status, &[], true);
+        rig.respond(1, reason.codes().status, &[], true);
         assert_eq!(rig.frames().len(), 1);
         assert_eq!(rig.actions(), [Action::Finished(1)]);
         // The rejected header block was still decoded, so the next block can depend on it.

@@ -239,7 +239,7 @@ fn agent_error(head: &ResponseHead) -> Option<Reason> {
     let status = head.status.as_u16();
     let code = (status >= 400).then(|| head.fields.get(rules::ERROR)).flatten()?;
     let is_it = |reason: &Reason| {
-        let codes = reason.told();
+        let codes = reason.codes();
         codes.status == status && codes.code.as_bytes() == code
     };
     Reason::ALL.iter().copied().find(is_it)
