@@ -13,12 +13,12 @@
   killed-by: { tests: [rpc::calls, rpc::laws] }
 - name: credit-is-granted-twice
   file: core/src/protocols/rpc/stream.rs
-  find: self.left += owed;
-  replace: self.left += owed / 2;
+  find: self.remaining_credit += owed;
+  replace: self.remaining_credit += owed / 2;
   killed-by: { tests: [rpc::calls, rpc::laws] }
 - name: large-window-delays-credit-until-half-is-used
   file: core/src/protocols/rpc/stream.rs
-  find: owed < GRANT.min(self.size / 2)
+  find: owed < CREDIT_THRESHOLD.min(self.size / 2)
   replace: owed < self.size / 2
   killed-by: { tests: [rpc::calls] }
 - name: a-window-falls-behind-slow-start
@@ -38,13 +38,13 @@
   killed-by: { tests: [rpc::window_growth] }
 - name: window-accepts-one-byte-too-many
   file: core/src/protocols/rpc/stream.rs
-  find: count <= self.left
-  replace: count <= self.left + 1
+  find: count <= self.remaining_credit
+  replace: count <= self.remaining_credit + 1
   killed-by: { tests: [rpc::vectors, rpc::tables, rpc::laws] }
 - name: window-accepts-one-byte-too-few
   file: core/src/protocols/rpc/stream.rs
-  find: count <= self.left
-  replace: count < self.left
+  find: count <= self.remaining_credit
+  replace: count < self.remaining_credit
   killed-by: { tests: [rpc::laws] }
 - name: reset-is-not-forwarded
   file: core/src/protocols/rpc/receive.rs
@@ -78,27 +78,26 @@
   killed-by: { tests: [rpc::tables] }
 - name: unopened-call-is-treated-as-finished
   file: core/src/protocols/rpc/receive.rs
-  find: if id.0 >= calls.next {
-  replace: if id.0 > calls.next {
+  find: if id.0 >= calls.next_stream_id {
+  replace: if id.0 > calls.next_stream_id {
   killed-by: { tests: [rpc::tables] }
 - name: one-stream-too-many-is-accepted
   file: core/src/protocols/rpc/receive.rs
-  find: if self.remote.open >= self.limits.streams {
-  replace: if self.remote.open > self.limits.streams {
+  find: if self.remote_calls.open >= self.limits.streams {
+  replace: if self.remote_calls.open > self.limits.streams {
   killed-by: { tests: [rpc::calls, rpc::vectors, rpc::laws] }
 - name: call-is-opened-to-a-draining-peer
   file: core/src/protocols/rpc/machine.rs
   find: |-
-    let refusal = if self.peer_drains || self.heartbeat.retired {
+    let refusal = if self.is_peer_draining || self.heartbeat.retired {
                 Some(Reason::Draining)
             } else if !may_open {
-  replace: |-
-    let refusal = if !may_open && !self.peer_drains {
+  replace: let refusal = if !may_open && !self.is_peer_draining {
   killed-by: { tests: [rpc::lifecycle] }
 - name: drain-finishes-before-its-calls
   file: core/src/protocols/rpc/machine.rs
-  find: self.our_drain == Drain::Acknowledged && self.remote.open == 0
-  replace: self.our_drain == Drain::Acknowledged
+  find: self.local_drain == Drain::Acknowledged && self.remote_calls.open == 0
+  replace: self.local_drain == Drain::Acknowledged
   killed-by: { tests: [rpc::lifecycle] }
 - name: heartbeat-is-not-rescheduled
   file: core/src/protocols/rpc/heartbeat.rs
@@ -122,22 +121,22 @@
   replace: ""
   killed-by: { tests: [rpc::calls] }
 - name: sessions-are-not-held
-  file: core/src/protocols/tunnel/hold.rs
-  find: "tunnel.rpc.retire(now + REVIEW_INTERVAL);"
+  file: core/src/protocols/tunnel/outage_grace.rs
+  find: tunnel.rpc.retire(now + CHECK_INTERVAL);
   replace: ""
   killed-by: { tests: [server::outages] }
 - name: sessions-are-held-forever
-  file: core/src/protocols/tunnel/hold.rs
-  find: "until.get_or_insert("
-  replace: "until.insert("
+  file: core/src/protocols/tunnel/outage_grace.rs
+  find: expires_at.get_or_insert(
+  replace: expires_at.insert(
   killed-by: { tests: [server::outages] }
 - name: held-sessions-delay-a-shutdown
-  file: core/src/protocols/tunnel/hold.rs
+  file: core/src/protocols/tunnel/outage_grace.rs
   find: "&& !is_stopping"
   replace: ""
   killed-by: { tests: [agent::outages] }
 - name: write-timeout-ends-held-sessions
-  file: core/src/protocols/tunnel/hold.rs
+  file: core/src/protocols/tunnel/outage_grace.rs
   find: "tunnel.ws.restart_write_timeout(now);"
   replace: ""
   killed-by: { tests: [server::outages] }
@@ -168,27 +167,27 @@
   killed-by: { tests: [agent::outages] }
 - name: pong-for-an-older-ping-is-accepted
   file: core/src/protocols/rpc/receive.rs
-  find: if payload == u64::from(self.heartbeat.pings).to_be_bytes()
-  replace: if payload.len() == u64::from(self.heartbeat.pings).to_be_bytes().len()
+  find: if payload == u64::from(self.heartbeat.ping_count).to_be_bytes()
+  replace: if payload.len() == u64::from(self.heartbeat.ping_count).to_be_bytes().len()
   killed-by: { tests: [rpc::tables, rpc::calls, rpc::vectors] }
 - name: queued-message-counts-as-sent
   file: core/src/protocols/rpc/send.rs
-  find: message < self.taken
-  replace: message <= self.taken
+  find: message < self.messages_taken
+  replace: message <= self.messages_taken
   killed-by: { tests: [rpc::calls] }
 - name: end-of-stream-overtakes-queued-data
   file: core/src/protocols/rpc/send.rs
   find: |-
-    stream.tail = tail;
+    stream.pending_end = tail;
             if !stream.has_queued_data() {
   replace: |-
-    stream.tail = tail;
+    stream.pending_end = tail;
             if !stream.has_queued_data() || stream.has_queued_data() {
   killed-by: { tests: [rpc::calls, rpc::laws] }
 - name: blocked-socket-keeps-a-long-outbox
   file: core/src/protocols/tunnel/send_budget.rs
-  find: self.unblocked = 0;
-  replace: self.unblocked = UNBLOCKED_MAX;
+  find: self.bytes_since_blocked = 0;
+  replace: self.bytes_since_blocked = UNBLOCKED_MAX;
   killed-by: { tests: [rpc::slow_link] }
 - name: idle-socket-counts-as-blocked
   file: core/src/protocols/tunnel/mod.rs
@@ -197,12 +196,12 @@
   killed-by: { tests: [rpc::slow_link] }
 - name: keystroke-waits-for-every-transfer
   file: core/src/protocols/rpc/send.rs
-  find: bypass = PIECE_MIN;
-  replace: bypass = 0;
+  find: bypass_bytes = CHUNK_MIN;
+  replace: bypass_bytes = 0;
   killed-by: { tests: [rpc::slow_link] }
 - name: small-messages-bypass-without-limit
   file: core/src/protocols/rpc/send.rs
-  find: queues.bypass = left;
+  find: queues.bypass_bytes = left;
   replace: let _ = left;
   killed-by: { tests: [rpc::slow_link] }
 - name: light-traffic-shortens-the-kernel-queue
@@ -231,7 +230,7 @@
   killed-by: { tests: [rpc::lifecycle] }
 - name: window-growth-is-never-released
   file: core/src/protocols/rpc/machine.rs
-  find: self.grown -= stream.window.size() - self.ours.window;
+  find: self.window_growth -= stream.window.size() - self.local_settings.initial_window;
   replace: ""
   killed-by: { tests: [rpc::lifecycle] }
 
@@ -248,7 +247,7 @@
   killed-by: { tests: [http1::framing] }
 - name: early-error-omits-connection-close
   file: core/src/protocols/http1/server/writing.rs
-  find: unread || fails && (self.exchange.expects || !rules::is_challenge(head))
+  find: unread || fails && (self.exchange.expects_continue || !rules::is_challenge(head))
   replace: unread && fails
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: connection-close-is-ignored
@@ -263,15 +262,15 @@
   killed-by: { tests: [http1::rules] }
 - name: pipelined-request-is-discarded
   file: core/src/protocols/http1/server/reading.rs
-  find: self.conn.reading = Reading::Head(HeadProgress::default());
+  find: self.conn.read_state = ReadState::Head(HeadProgress::default());
   replace: |-
-    self.conn.reading = Reading::Head(HeadProgress::default());
+    self.conn.read_state = ReadState::Head(HeadProgress::default());
             self.conn.input.clear();
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: a-connection-is-closed-without-lingering
   file: core/src/protocols/http1/server/ending.rs
-  find: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
-  replace: (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) => {
+  find: (Lifecycle::Closing(reason), ReadState::Discard, WriteState::Idle) if self.conn.eof => {
+  replace: (Lifecycle::Closing(reason), ReadState::Discard, WriteState::Idle) => {
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: lingering-close-has-no-timeout
   file: core/src/protocols/http1/server/ending.rs
@@ -280,8 +279,14 @@
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: body-timeout-is-not-restarted
   file: core/src/protocols/http1/server/ending.rs
-  find: conn.time(Timer::Body, conn.wants_body(), listens || moved == Activity::In, read_timeout);
-  replace: conn.time(Timer::Body, conn.wants_body(), false, read_timeout);
+  find: |-
+    conn.update_timer(
+                Timer::Body,
+                conn.wants_body(),
+                listens || moved == Activity::Received,
+                read_timeout,
+            );
+  replace: conn.update_timer(Timer::Body, conn.wants_body(), false, read_timeout);
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: idle-connection-never-times-out
   file: core/src/protocols/http1/server/reading.rs
@@ -309,25 +314,25 @@
   file: core/src/protocols/http1/connection.rs
   find: |-
     if self.input.is_empty() && self.eof {
-                self.reading = Reading::RawDone;
+                self.read_state = ReadState::RawDone;
   replace: |-
-    if self.input.is_empty() && self.eof && self.lost > 0 {
-                self.reading = Reading::RawDone;
+    if self.input.is_empty() && self.eof && self.discarded_bytes > 0 {
+                self.read_state = ReadState::RawDone;
   killed-by: { tests: [http1::server_close] }
 - name: bytes-count-as-written-before-the-socket-accepts-them
   file: core/src/protocols/http1/connection.rs
-  find: let left = self.unreported.min(self.outbox.len().saturating_add(held));
-  replace: let left = self.unreported.min(held);
+  find: let left = self.unreported_bytes.min(self.outbox.len().saturating_add(held));
+  replace: let left = self.unreported_bytes.min(held);
   killed-by: { tests: [http1::server, http1::server_close] }
 - name: truncated-body-looks-complete
   file: core/src/protocols/http1/connection.rs
-  find: if !decoder.ends_at_close() => return Err(BodyError::Short)
-  replace: if !decoder.ends_at_close() && !self.eof => return Err(BodyError::Short)
+  find: if !decoder.ends_at_close() => return Err(BodyError::Truncated)
+  replace: if !decoder.ends_at_close() && !self.eof => return Err(BodyError::Truncated)
   killed-by: { tests: [http1::truncation::a_truncated_body_never_looks_complete] }
 - name: a-reused-connection-that-was-closed-counts-as-started
   file: core/src/protocols/http1/client/ending.rs
-  find: self.exchange.sent && !self.reused
-  replace: self.exchange.sent
+  find: self.exchange.has_sent && !self.reused
+  replace: self.exchange.has_sent
   killed-by: { tests: [http1::client] }
 - name: encrypted-request-counts-as-unsent
   file: core/src/protocols/http1/client/mod.rs
@@ -341,17 +346,17 @@
   killed-by: { tests: [laws::fuzz_corpus] }
 - name: connection-is-reused-after-connection-close
   file: core/src/protocols/http1/client/reading.rs
-  find: self.exchange.persist &= persistent &&
-  replace: self.exchange.persist &= (persistent || !persistent) &&
+  find: self.exchange.keep_alive &= persistent &&
+  replace: self.exchange.keep_alive &= (persistent || !persistent) &&
   killed-by: { tests: [http1::client] }
 - name: upgrade-to-an-unoffered-protocol-is-accepted
   file: core/src/protocols/http1/client/reading.rs
-  find: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered)"
-  replace: "framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered) | true"
+  find: framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered_upgrades)
+  replace: framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered_upgrades) | true
   killed-by: { tests: [http1::client::upgrade_to_a_protocol_that_was_not_offered_fails] }
 - name: invalid-host-is-accepted
   file: core/src/protocols/http1/framing.rs
-  find: host.is_empty() || valid_authority(host)
+  find: host.is_empty() || is_valid_authority(host)
   replace: host.is_empty() || !host.is_empty()
   killed-by: { tests: [http1::framing::host_header_must_be_one_host_with_an_optional_port] }
 - name: a-target-may-have-a-fragment
@@ -366,7 +371,7 @@
   killed-by: { tests: [http1::conformance::requests::response_timeout_starts_only_after_the_request_body] }
 - name: waiting-for-100-continue-suspends-the-response-timeout
   file: core/src/protocols/http1/server/mod.rs
-  find: self.conn.wants_body() && !self.exchange.expects
+  find: self.conn.wants_body() && !self.exchange.expects_continue
   replace: self.conn.wants_body()
   killed-by: { tests: [http1::conformance::expect::client_waiting_for_100_continue_from_a_silent_service_gets_504] }
 - name: request-without-a-call-shares-the-next-request-id
@@ -381,13 +386,15 @@
   killed-by: { tests: [server::drain] }
 - name: log-throttling-is-disabled
   file: core/src/basics/throttle.rs
-  find: self.quiet_until.is_some_and(|until| now < until)
-  replace: self.quiet_until.is_some_and(|until| until < now)
+  find: self.suppress_until.is_some_and(|until| now < until)
+  replace: self.suppress_until.is_some_and(|until| until < now)
   killed-by: { tests: [server::status::refusal_logs_are_rate_limited] }
 - name: waiting-for-100-continue-triggers-the-body-timeout
   file: core/src/protocols/http1/server/ending.rs
-  find: if self.exchange.expects { response_timeout
-  replace: if self.exchange.expects && self.conn.eof { response_timeout
+  find: |-
+    if self.exchange.expects_continue {
+                response_timeout
+  replace: if self.exchange.expects_continue && self.conn.eof { response_timeout
   killed-by: { tests: [http1::server::body_timeout_is_paused, http1::server::wait_for_100_continue] }
 - name: waiting-for-100-continue-uses-the-longer-timeout
   file: core/src/protocols/http1/server/ending.rs
@@ -403,7 +410,7 @@
   killed-by: { tests: [http1::server_close::fin_during] }
 - name: client-that-stops-uploading-after-a-response-is-disconnected
   file: core/src/protocols/http1/server/reading.rs
-  find: if matches!(self.conn.writing, Writing::Idle | Writing::Awaiting) {
+  find: if matches!(self.conn.write_state, WriteState::Idle | WriteState::Awaiting) {
   replace: if self.conn.eof {
   killed-by: { tests: [http1::server_close::client_that_stops_uploading_at_an_early_response_gets_the_whole_response] }
 - name: trailer-listed-in-connection-is-forwarded
@@ -452,7 +459,7 @@
   killed-by: { tests: [ws::spec, ws::oracle] }
 - name: a-close-is-not-answered
   file: core/src/protocols/ws/machine.rs
-  find: self.control(Control::Close, body);
+  find: self.send_control(Control::Close, body);
   replace: drop(body);
   killed-by: { tests: [ws::spec] }
 - name: a-ping-is-not-answered
@@ -565,7 +572,7 @@
   killed-by: { tests: [server::calls] }
 - name: internal-headers-reach-the-client
   file: core/src/server/client/forward.rs
-  find: "rules::upgrades(head.status), rules::is_pico"
+  find: rules::upgrades(head.status), rules::is_pico_header
   replace: "rules::upgrades(head.status), |_| false"
   killed-by: { tests: [server::calls] }
 - name: credit-is-not-forwarded-to-the-callee
@@ -772,7 +779,7 @@
   killed-by: { tests: [agent::gates] }
 - name: internal-headers-reach-the-service
   file: core/src/agent/calls/heads.rs
-  find: "upgrade, rules::is_pico"
+  find: upgrade, rules::is_pico_header
   replace: "upgrade, |_| false"
   killed-by: { tests: [agent::forward] }
 - name: handshake-timeout-keeps-running-after-the-handshake
@@ -936,12 +943,12 @@
   killed-by: { tests: [server::links] }
 - name: node-to-node-headers-reach-the-agent
   file: core/src/server/tunnel/inbound.rs
-  find: "!rules::is_pico(name) || rules::is_for_agent(name)"
-  replace: "rules::is_pico(name) || !rules::is_pico(name) || rules::is_for_agent(name)"
+  find: "!rules::is_pico_header(name) || rules::is_for_agent(name)"
+  replace: rules::is_pico_header(name) || !rules::is_pico_header(name) || rules::is_for_agent(name)
   killed-by: { tests: [server::links] }
 - name: drain-does-not-notify-other-nodes
   file: core/src/server/tunnel/inbound.rs
-  find: (Step::Finish, Stage::Open(_)) => self.stage.rpc(now, rpc::Input::Drain),
+  find: (Step::Finish, Stage::Open(_)) => self.stage.handle_rpc_input(now, rpc::Input::Drain),
   replace: (Step::Finish, Stage::Open(_)) => {}
   killed-by: { tests: [server::link_failures] }
 
@@ -1191,8 +1198,8 @@
   killed-by: { tests: [server::calls] }
 - name: a-drain-does-not-wait-for-its-acknowledgement
   file: core/src/protocols/rpc/machine.rs
-  find: if self.our_drain == Drain::Acknowledged && self.remote.open == 0 {
-  replace: if matches!(self.our_drain, Drain::Asked | Drain::Acknowledged) && self.remote.open == 0 {
+  find: if self.local_drain == Drain::Acknowledged && self.remote_calls.open == 0 {
+  replace: if matches!(self.local_drain, Drain::Requested | Drain::Acknowledged) && self.remote_calls.open == 0 {
   killed-by: { tests: [rpc::lifecycle, rpc::tables, rpc::drain] }
 - name: credit-is-lost-while-data-is-queued
   file: core/src/protocols/rpc/receive.rs
@@ -1201,7 +1208,10 @@
   killed-by: { tests: [rpc::calls] }
 - name: close-timeout-ignores-write-progress
   file: core/src/protocols/ws/machine.rs
-  find: Stage::Closing { until, span } if count > 0 => *until = self.clock.now() + *span,
+  find: |-
+    Stage::Closing { deadline, timeout } if count > 0 => {
+                    *deadline = self.clock.now() + *timeout
+                }
   replace: Stage::Closing { .. } if count > usize::MAX - 1 => {}
   killed-by: { tests: [ws::machine] }
 - name: 100-continue-is-dropped
@@ -1300,8 +1310,8 @@
   killed-by: { tests: [server::tcp] }
 - name: exit-of-an-agent-cuts-complete-output
   file: core/src/proxy/call/mod.rs
-  find: "has_ended && tcp::is_departure"
-  replace: "has_ended && !tcp::is_departure"
+  find: has_ended && tcp::is_callee_disconnect
+  replace: has_ended && !tcp::is_callee_disconnect
   killed-by: { tests: [server::tcp] }
 - name: departed-tcp-peer-is-never-reported
   file: core/io/src/driver/sockets.rs
@@ -1320,8 +1330,8 @@
   killed-by: { simulator: run --scenario tcp }
 - name: the-end-of-a-tcp-websocket-is-sent-as-data
   file: core/src/protocols/tcp/websocket.rs
-  find: self.machine.send(Kind::Text, END.into());
-  replace: self.machine.send(Kind::Binary, END.into());
+  find: self.machine.send(Kind::Text, END_MESSAGE.into());
+  replace: self.machine.send(Kind::Binary, END_MESSAGE.into());
   killed-by: { simulator: run --scenario tcp-ways }
 - name: bytes-that-follow-connect-are-dropped
   file: core/src/server/client/tcp.rs
@@ -1489,13 +1499,13 @@
 # Private endpoints and guards
 - name: open-agent-serves-beside-a-password
   file: core/src/protocols/protection.rs
-  find: Self::Unstated => other == Self::Exclusive,
-  replace: Self::Unstated => false,
+  find: Self::Unspecified => other == Self::Exclusive,
+  replace: Self::Unspecified => false,
   killed-by: { tests: [server::precedence] }
 - name: private-endpoint-admits-any-user
   file: core/src/server/tunnel/registration.rs
-  find: fields.get(rules::USER) == Some(lease.access().user().as_bytes())
-  replace: fields.get(rules::USER).is_some() && !lease.is_over()
+  find: fields.get(rules::USER_HEADER) == Some(lease.access().user().as_bytes())
+  replace: fields.get(rules::USER_HEADER).is_some() && !lease.is_over()
   killed-by: { tests: [server::tcp] }
 - name: wildcard-covers-foreign-subdomains
   file: core/src/server/access.rs
@@ -1625,7 +1635,7 @@
   killed-by: { tests: [ws::resumption] }
 - name: revocation-only-suspends
   file: core/src/protocols/resume/mod.rs
-  find: "|| REFUSALS.contains(&reason)"
+  find: "|| FINAL_REFUSALS.contains(&reason)"
   replace: "|| ResumeReason::Gone.matches(reason)"
   killed-by: { tests: [ws::resumption] }
 - name: pings-count-as-activity
@@ -1645,7 +1655,7 @@
   killed-by: { tests: [ws::forward, simulator::tcp] }
 - name: ping-timeout-ignores-the-round-trip
   file: core/src/protocols/resume/liveness.rs
-  find: "self.delay.0 * 2"
+  find: self.peak_delay.0 * 2
   replace: "Duration::ZERO"
   killed-by: { tests: [ws::forward] }
 - name: short-timeout-ends-an-open-call
@@ -1898,12 +1908,12 @@
   replace: "false"
   killed-by: { simulator: replay ../found/ended-during-outage.yaml }
 - name: write-timeout-ends-sessions-in-a-one-way-outage
-  file: core/src/protocols/tunnel/hold.rs
+  file: core/src/protocols/tunnel/outage_grace.rs
   find: "|| is_blocked"
   replace: ""
   killed-by: { simulator: replay ../found/write-timeout-during-outage.yaml }
 - name: outage-extends-a-short-write-timeout
-  file: core/src/protocols/tunnel/hold.rs
+  file: core/src/protocols/tunnel/outage_grace.rs
   find: "if extends_writes &&"
   replace: "if"
   killed-by: { tests: [server::outages] }
@@ -2302,8 +2312,8 @@
   killed-by: { tests: [server::tcp] }
 - name: refused-flow-does-not-rest
   file: core/src/protocols/udp/flows.rs
-  find: "now.since(opened) < REST"
-  replace: "now.since(opened) > REST"
+  find: now.since(opened_at) < FAILURE_COOLDOWN
+  replace: now.since(opened_at) > FAILURE_COOLDOWN
   killed-by: { tests: [server::tcp] }
 - name: udp-flow-is-retried-after-it-started
   file: core/src/proxy/call/record.rs

@@ -62,7 +62,7 @@ pub mod capture {
 
 /// The server name in a TLS handshake.
 pub mod client_hello {
-    pub use crate::protocols::client_hello::{HELLO_MAX, Parsed, parse};
+    pub use crate::protocols::client_hello::{HELLO_MAX, ParseResult, parse};
 }
 
 /// The digests by which nodes compare their configuration.
@@ -86,7 +86,7 @@ pub mod history {
 
 /// Building blocks of hosts and their drivers.
 pub mod host {
-    pub use crate::interface::host::race::{ATTEMPT_DELAY, Race};
+    pub use crate::interface::host::race::{ATTEMPT_DELAY, AddressRace};
     pub use crate::interface::host::recipient::Recipient;
 }
 
@@ -140,14 +140,14 @@ pub mod passwords {
 /// The TLS negotiation of PostgreSQL.
 pub mod postgres {
     pub use crate::protocols::tcp::postgres::{
-        ACCEPT, DECLINE, Opening, REQUEST_BYTES, SSL_REQUEST, parse,
+        ACCEPT, DECLINE, FirstMessage, REQUEST_BYTES, SSL_REQUEST, parse,
     };
 }
 
 /// The PROXY protocol.
 pub mod proxy_protocol {
     pub use crate::protocols::proxy_protocol::{
-        Addresses, Error, HEADER_MAX, Parsed, encode_v1, encode_v2, parse,
+        Addresses, Error, HEADER_MAX, ParseResult, encode_v1, encode_v2, parse,
     };
 }
 
@@ -177,7 +177,7 @@ pub mod status {
 /// The two ends of a resumable TCP connection.
 pub mod resume {
     pub use crate::protocols::resume::{
-        Action, Budget, End, Machine, ResumeReason, Role, TIMEOUT, WINDOW_MIN_BYTES,
+        Action, CloseReason, Machine, MemoryBudget, ResumeReason, Role, TIMEOUT, WINDOW_MIN_BYTES,
     };
 }
 
@@ -189,7 +189,7 @@ pub mod tcp {
 /// The flows of UDP endpoints, and the encoding of their datagrams.
 pub mod udp {
     pub use crate::protocols::udp::{
-        Arrival, Decoder, FlowKey, Flows, IDLE_TIMEOUT, Loss, Losses, Queue,
+        Decoder, DropCounts, DropReason, FlowKey, Flows, IDLE_TIMEOUT, Queue, ReceiveOutcome,
     };
 }
 

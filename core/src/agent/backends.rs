@@ -160,7 +160,7 @@ impl Backend {
     /// HTTP/2. Upgrades and requests with connection-bound authentication always use HTTP/1,
     /// because they need a dedicated connection.
     pub(super) fn http2(&self, fields: &Fields, upgrade: bool) -> Option<Transport> {
-        let alone = upgrade || fields.get(rules::CONNECTION).is_some();
+        let alone = upgrade || fields.get(rules::CONNECTION_ID_HEADER).is_some();
         let transport = match self.protocol {
             Protocol::Http2(transport) => Some(transport),
             Protocol::Auto(transport) => Some(transport).filter(|_| http2::is_grpc(fields)),

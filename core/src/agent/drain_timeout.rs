@@ -3,7 +3,7 @@
 use super::calls::CallId;
 use super::liveness::{LATE, STALL_TIMEOUT};
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::protocols::tunnel;
 use core::time::Duration;
 
@@ -26,7 +26,7 @@ impl DrainTimeout {
     #[cold]
     pub(super) fn start(&mut self, now: Instant, tunnel: &Tunnel) {
         let written: u64 = self.unconfirmed.into_iter().map(u64::from).sum();
-        let queued = written + wide(tunnel.outbox().len());
+        let queued = written + to_u64(tunnel.outbox().len());
         let delivery = Duration::from_millis(queued / SLOW_LINK_BYTES_PER_MS);
         let round_trips = tunnel.rpc().latest_rtt().saturating_mul(2);
         // A long heartbeat interval indicates a link with long gaps.

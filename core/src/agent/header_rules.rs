@@ -2,7 +2,7 @@
 
 use crate::basics::prelude::*;
 use crate::protocols::head::{Fields, valid_name, valid_value};
-use crate::protocols::http1::rules::{is, is_hop_by_hop, is_pico, normalizes_to};
+use crate::protocols::http1::rules::{is, is_hop_by_hop, is_pico_header, normalizes_to};
 use http::Method;
 
 /// The header rules of a listener or route.
@@ -124,7 +124,7 @@ fn is_managed(name: &str) -> bool {
     matches!(name, "content-length" | "upgrade" | "trailer")
         || name.starts_with("sec-websocket-")
         || is_hop_by_hop(name.as_bytes())
-        || is_pico(name.as_bytes())
+        || is_pico_header(name.as_bytes())
 }
 
 /// What the inspector captures instead of a rule's value.

@@ -41,7 +41,7 @@ pub(super) fn client_address(head: &RequestHead) -> SocketAddr {
     }
     // The node appends its own peer to `X-Forwarded-For`. Earlier entries can be forged.
     let last_hop = || head.fields.all("x-forwarded-for").last()?.rsplit(|it| *it == b',').next();
-    let client = head.fields.get(rules::CLIENT).or_else(last_hop);
+    let client = head.fields.get(rules::CLIENT_IP_HEADER).or_else(last_hop);
     let ip = client.and_then(|text| address(text.trim_ascii()));
     SocketAddr::new(ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into()), 0)
 }

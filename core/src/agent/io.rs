@@ -183,7 +183,7 @@ impl Io {
     /// Returns `true` if actions are queued, after dropping FINs for connections that
     /// `was_truncated`.
     pub(super) fn has_actions(&mut self, was_truncated: impl Fn(ConnId) -> bool) -> bool {
-        host::retract_finish(&mut self.actions, was_truncated);
+        host::cancel_pending_fin(&mut self.actions, was_truncated);
         !self.actions.is_empty()
     }
 

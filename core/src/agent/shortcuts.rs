@@ -17,7 +17,7 @@ use crate::interface::event::{self, Event, ShortcutKind};
 use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::Fields;
 use crate::protocols::rpc;
-use crate::protocols::tunnel::shortcut::ShortcutField;
+use crate::protocols::tunnel::shortcut::ShortcutHeader;
 
 /// The shortcuts of an agent.
 #[derive(Default, Debug)]
@@ -33,7 +33,7 @@ struct Shortcut {
     /// The regular tunnel on which the shortcut was offered. The shortcut carries calls that would
     /// otherwise use this tunnel.
     tunnel: ConnId,
-    field: ShortcutField,
+    field: ShortcutHeader,
     /// The number of connection attempts made for this shortcut to an entry node.
     dials: usize,
     stage: Stage,
@@ -86,7 +86,7 @@ impl Shortcuts {
         let now = io.now();
         let failed = |retry_after| Stage::Failed(now + MIN_LIFETIME.max(retry_after));
         one.stage = match event {
-            UplinkEvent::Accepted(answer) if ShortcutField::read(answer) == Some(one.field) => {
+            UplinkEvent::Accepted(answer) if ShortcutHeader::read(answer) == Some(one.field) => {
                 tunnels.uplinks.open(io, conn);
                 Stage::Open { conn, until: now + MIN_LIFETIME, calls: 0 }
             }
@@ -141,22 +141,22 @@ impl Shortcuts {
         }
     }
 
-    /// Handles a node's request to open or close a shortcut to the entry node `first`. If `wanted`
-    /// is set, opens the shortcut. Otherwise drains the existing one, but only if the owning node
-    /// relays its bytes (a splice).
+    /// Handles a node's request to open or close a shortcut to the entry node `entry_node`. If
+    /// `wanted` is set, opens the shortcut. Otherwise drains the existing one, but only if the
+    /// owning node relays its bytes (a splice).
     fn on_offer(
         &mut self,
         io: &mut Io,
         tunnels: &mut Tunnels,
         tunnel: ConnId,
-        first: InstanceId,
+        entry_node: InstanceId,
         wanted: bool,
     ) {
         let instance = |conn| tunnels.uplinks.get(conn).and_then(|uplink| uplink.instance);
-        let Some(holder) = instance(tunnel) else { return };
+        let Some(owning_node) = instance(tunnel) else { return };
         let may_add = wanted && tunnels.allows_several() && self.all.len() < SHORTCUTS_MAX;
         let known = self.all.iter_mut().find(|one| {
-            (one.tunnel, one.field.first) == (tunnel, first)
+            (one.tunnel, one.field.entry_node) == (tunnel, entry_node)
                 && !matches!(one.stage, Stage::Leaving(_))
         });
         if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
@@ -164,11 +164,14 @@ impl Shortcuts {
             // the owning node's other tunnels have shortcuts too.
             *until = io.now() + MIN_LIFETIME;
             let conn = *conn;
-            if !wanted && instance(conn) == Some(holder) {
+            if !wanted && instance(conn) == Some(owning_node) {
                 self.leave(io, tunnels, conn, Reason::Closed);
             }
         } else if may_add && known.is_none() {
-            let (field, stage) = (ShortcutField { first, holder, splice: false }, Stage::Resolving);
+            let (field, stage) = (
+                ShortcutHeader { entry_node, owning_node, allows_splice: false },
+                Stage::Resolving,
+            );
             self.all.push(Shortcut { tunnel, field, dials: 0, stage, reported: None });
             io.names.leave(tunnels.server(), Waiter::Shortcuts);
             if io.resolve(tunnels.server(), Waiter::Shortcuts) {
@@ -257,7 +260,7 @@ impl Shortcut {
             return None;
         }
         let to = io.names.address(tunnels.server(), self.dials, 0)?;
-        self.field.splice = self.dials >= direct;
+        self.field.allows_splice = self.dials >= direct;
         self.dials += 1;
         Some(tunnels.uplinks.dial(io, registration, to))
     }
@@ -267,8 +270,10 @@ impl Shortcut {
         if let (Stage::Open { .. }, None) = (self.stage, &self.reported)
             && let Some(at) = tunnels.uplinks.registration(conn)
         {
-            let direct =
-                tunnels.uplinks.get(conn).is_some_and(|one| one.instance == Some(self.field.first));
+            let direct = tunnels
+                .uplinks
+                .get(conn)
+                .is_some_and(|one| one.instance == Some(self.field.entry_node));
             let kind = if direct { ShortcutKind::Direct } else { ShortcutKind::Spliced };
             let (endpoint, node) = (tunnels.endpoint(at), tunnels.uplinks.node(conn));
             let shortcut = self.reported.insert(event::Shortcut { endpoint, node, kind }).clone();

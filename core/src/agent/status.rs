@@ -78,7 +78,7 @@ impl Status {
 impl Outcomes {
     pub(super) fn add(&mut self, other: &Self) {
         self.answered += other.answered;
-        self.failed.sum(&other.failed);
-        self.statuses.sum(&other.statuses);
+        self.failed.merge(&other.failed);
+        self.statuses.merge(&other.statuses);
     }
 }

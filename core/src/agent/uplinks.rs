@@ -23,9 +23,9 @@ use crate::interface::host::{Action, Event, Fault, Transport};
 use crate::interface::log_event::DisconnectReason;
 use crate::protocols::head::Fields;
 use crate::protocols::protection::AccessReport;
-use crate::protocols::resume::handshake::{Age, Secret};
+use crate::protocols::resume::handshake::{DurationHeader, Secret};
 use crate::protocols::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX, tunnel_limits};
-use crate::protocols::tunnel::hold::Hold;
+use crate::protocols::tunnel::outage_grace::OutageGrace;
 use crate::protocols::tunnel::stage::{Dial, Stage};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal, node};
 use crate::protocols::{rpc, tunnel};
@@ -80,7 +80,7 @@ pub(super) struct Uplink {
     /// last frames are queued.
     drained: bool,
     liveness: Liveness,
-    hold: Hold,
+    hold: OutageGrace,
     /// Whether the listener is being removed, or the agent is shutting down.
     pub(super) stopping: bool,
     drain_timeout: DrainTimeout,
@@ -219,7 +219,7 @@ impl Uplinks {
             node: String::new(),
             drained: false,
             liveness: Liveness::default(),
-            hold: Hold::default(),
+            hold: OutageGrace::default(),
             stopping: false,
             drain_timeout: DrainTimeout::default(),
             nodes: 1,
@@ -242,7 +242,7 @@ impl Uplinks {
     ) {
         if let Some(at) = tcp.filter(|it| !it.udp).and(self.registration(conn)) {
             self.resumption_key(at.listener).write(&mut more);
-            Age::Uptime.write(io.now().since(self.started), &mut more);
+            DurationHeader::Uptime.write(io.now().since(self.started), &mut more);
         }
         let Some(uplink) = self.conns.get_mut(conn) else { return };
         uplink.tcp = tcp.is_some();
@@ -559,7 +559,7 @@ impl Connection for Uplink {
         if let Event::Sent(count) = event {
             self.drain_timeout.on_sent(count);
         }
-        self.stage.event(now, event);
+        self.stage.on_socket_event(now, event);
         if is_data && let Stage::Open(tunnel) = &self.stage {
             self.liveness.on_received(now, tunnel);
             self.drain_timeout.on_received(now, tunnel);

@@ -30,7 +30,7 @@ impl ByReason {
         Reason::ALL.into_iter().zip(self.0).filter(|(_, count)| *count > 0)
     }
 
-    pub(crate) fn sum(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         self.0.iter_mut().zip(&other.0).for_each(|(cell, more)| *cell += more);
     }
 }
@@ -43,12 +43,12 @@ impl Default for ByReason {
 
 /// One counter for each HTTP status code from 100 to 599, and one for all other codes.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Statuses(Box<[u64; STATUSES + 1]>);
+pub struct Statuses(Box<[u64; STATUS_COUNT + 1]>);
 
 impl Statuses {
     pub(crate) fn add(&mut self, status: u16) {
-        let at = usize::from(status).checked_sub(FIRST).filter(|at| *at < STATUSES);
-        if let Some(cell) = self.0.get_mut(at.unwrap_or(STATUSES)) {
+        let at = usize::from(status).checked_sub(FIRST_STATUS).filter(|at| *at < STATUS_COUNT);
+        if let Some(cell) = self.0.get_mut(at.unwrap_or(STATUS_COUNT)) {
             *cell += 1;
         }
     }
@@ -61,26 +61,27 @@ impl Statuses {
     /// Iterates over the status codes with a nonzero count, and their counts. `None` stands for all
     /// codes outside 100 to 599.
     pub fn iter(&self) -> impl Iterator<Item = (Option<u16>, u64)> {
-        let status = |at: usize| u16::try_from(at + FIRST).ok().filter(|_| at < STATUSES);
+        let status =
+            |at: usize| u16::try_from(at + FIRST_STATUS).ok().filter(|_| at < STATUS_COUNT);
         let met = self.0.iter().copied().enumerate().filter(|(_, count)| *count > 0);
         met.map(move |(at, count)| (status(at), count))
     }
 
-    pub(crate) fn sum(&mut self, other: &Self) {
+    pub(crate) fn merge(&mut self, other: &Self) {
         self.0.iter_mut().zip(other.0.iter()).for_each(|(cell, more)| *cell += more);
     }
 }
 
 impl Default for Statuses {
     fn default() -> Self {
-        Self(Box::new([0; STATUSES + 1]))
+        Self(Box::new([0; STATUS_COUNT + 1]))
     }
 }
 
 /// The lowest status code that has its own counter.
-const FIRST: usize = 100;
+const FIRST_STATUS: usize = 100;
 /// The number of status codes that have their own counter.
-const STATUSES: usize = 500;
+const STATUS_COUNT: usize = 500;
 
 #[cfg(test)]
 mod tests {

@@ -16,11 +16,11 @@ impl Occupancy {
         Self { by_name: SortedMap::new(), by_amount: SortedSet::new() }
     }
 
-    pub(crate) fn of(&self, name: &str) -> usize {
+    pub(crate) fn amount_of(&self, name: &str) -> usize {
         self.by_name.get(name).copied().unwrap_or(0)
     }
 
-    pub(crate) const fn holders(&self) -> usize {
+    pub(crate) const fn holder_count(&self) -> usize {
         self.by_name.len()
     }
 
@@ -30,11 +30,11 @@ impl Occupancy {
     }
 
     pub(crate) fn add(&mut self, name: &str, amount: usize) {
-        self.set(name, self.of(name) + amount);
+        self.set(name, self.amount_of(name) + amount);
     }
 
     pub(crate) fn subtract(&mut self, name: &str, amount: usize) {
-        self.set(name, self.of(name) - amount);
+        self.set(name, self.amount_of(name) - amount);
     }
 
     pub(crate) fn set(&mut self, name: &str, amount: usize) {

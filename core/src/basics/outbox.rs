@@ -19,7 +19,7 @@ pub struct Outbox {
     tail: BytesMut,
     len: usize,
     /// The number of times that the outbox has become empty.
-    emptied: u32,
+    times_emptied: u32,
     /// The number of bytes at the front that the driver may already have sent, and that must
     /// therefore not be modified. It is atomic because drivers set it through a shared reference,
     /// and a `Cell` would keep every state machine from being `Sync`.
@@ -32,7 +32,7 @@ pub const COPY_MAX: usize = 1024;
 
 /// Releases the read buffer behind `input` by copying the remainder, if that is small or empty.
 /// Even an empty slice keeps its whole buffer alive.
-pub(crate) fn unpin(input: &mut BytesMut) {
+pub(crate) fn release_read_buffer(input: &mut BytesMut) {
     if input.is_empty() {
         *input = BytesMut::new();
     } else if input.len() <= COPY_MAX {
@@ -48,7 +48,7 @@ pub(crate) fn split_front(bytes: &mut BytesMut, most: usize) -> BytesMut {
 
 /// Removes `count` bytes from the front. A small piece is copied, so that it does not keep the
 /// whole read buffer alive.
-pub(crate) fn cut_off(input: &mut BytesMut, count: usize) -> BytesMut {
+pub(crate) fn take_front(input: &mut BytesMut, count: usize) -> BytesMut {
     if count > COPY_MAX {
         return split_front(input, count);
     }
@@ -160,7 +160,7 @@ impl Outbox {
     /// Lets the closure `change` rewrite the last `count` queued bytes. The closure receives the
     /// small-write buffer and the offset of those bytes in it. Returns `false` without calling it
     /// if any of the bytes may have been sent or is outside that buffer.
-    pub(crate) fn amend(
+    pub(crate) fn rewrite_tail(
         &mut self,
         count: usize,
         change: impl FnOnce(&mut BytesMut, usize),
@@ -205,14 +205,14 @@ impl Outbox {
 
     /// Discards all queued bytes and releases the memory.
     pub fn clear(&mut self) {
-        let emptied = self.emptied.wrapping_add(1);
-        *self = Self { emptied, ..Self::default() };
+        let times_emptied = self.times_emptied.wrapping_add(1);
+        *self = Self { times_emptied, ..Self::default() };
     }
 
     /// Returns how many times the outbox has become empty. A caller that polls occasionally can use
     /// this counter to detect that the outbox was empty in between.
     pub fn emptied(&self) -> u32 {
-        self.emptied
+        self.times_emptied
     }
 
     /// Iterates over all queued bytes as slices, in order.

@@ -2,7 +2,7 @@
 
 use crate::basics::id::StreamId;
 use crate::basics::prelude::*;
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 
 /// A map stored as a vector sorted by stream ID.
 ///
@@ -80,7 +80,7 @@ impl<T> StreamMap<T> {
 
     fn index_of(&self, id: StreamId) -> Option<usize> {
         let behind = self.entries.last()?.0.0.checked_sub(id.0)? / 2;
-        let at = (self.entries.len() - 1).saturating_sub(narrow(behind));
+        let at = (self.entries.len() - 1).saturating_sub(to_usize(behind));
         if self.entries.get(at)?.0 == id {
             return Some(at);
         }

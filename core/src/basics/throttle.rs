@@ -7,7 +7,7 @@ use core::time::Duration;
 /// Limits how often one kind of event is logged, and counts the suppressed occurrences.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Throttle {
-    quiet_until: Option<Instant>,
+    suppress_until: Option<Instant>,
     suppressed: u64,
 }
 
@@ -17,11 +17,11 @@ impl Throttle {
     /// Otherwise returns the number of occurrences suppressed since the last report, and suppresses
     /// further ones for the duration `silence`.
     pub fn admit(&mut self, now: Instant, silence: Duration) -> Option<u64> {
-        if self.quiet_until.is_some_and(|until| now < until) {
+        if self.suppress_until.is_some_and(|until| now < until) {
             self.suppressed = self.suppressed.saturating_add(1);
             return None;
         }
-        self.quiet_until = Some(now + silence);
+        self.suppress_until = Some(now + silence);
         Some(core::mem::take(&mut self.suppressed))
     }
 }

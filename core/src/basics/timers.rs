@@ -108,14 +108,14 @@ impl<K: Copy + Ord> TimerQueue<K> {
         if self.earliest.get(&key).is_none_or(|old| at < *old) {
             self.earliest.insert(key, at);
             self.heap.push(Reverse((at, key)));
-            self.sweep();
+            self.compact();
         }
     }
 
     /// Rebuilds the heap once most of its entries are stale, which bounds it to about twice the
     /// number of live entries.
-    fn sweep(&mut self) {
-        if self.heap.len() > SWEEP_MIN.max(self.earliest.len().saturating_mul(2)) {
+    fn compact(&mut self) {
+        if self.heap.len() > COMPACT_MIN.max(self.earliest.len().saturating_mul(2)) {
             self.heap = self.earliest.iter().map(|(key, at)| Reverse((*at, *key))).collect();
         }
     }
@@ -163,7 +163,7 @@ impl<K: Copy + Ord> TimerQueue<K> {
 }
 
 /// Heaps up to this size are too small to be worth rebuilding.
-const SWEEP_MIN: usize = 64;
+const COMPACT_MIN: usize = 64;
 
 impl<K: Copy + Ord> Default for TimerQueue<K> {
     fn default() -> Self {

@@ -17,7 +17,7 @@ impl UnixTime {
     /// Creates a time from Unix seconds. The value is clamped to the end of the year 9999, the
     /// latest time that a `Date` header can represent.
     pub const fn from_unix(seconds: u64) -> Self {
-        Self(if seconds < END { seconds } else { END - 1 })
+        Self(if seconds < YEAR_10000_SECONDS { seconds } else { YEAR_10000_SECONDS - 1 })
     }
 
     /// Returns the time in Unix seconds.
@@ -57,7 +57,7 @@ impl fmt::Display for UnixTime {
 }
 
 /// The Unix time of the first second of the year 10000.
-const END: u64 = 253_402_300_800;
+const YEAR_10000_SECONDS: u64 = 253_402_300_800;
 const DAY: u64 = 86_400;
 /// Month names, starting with March.
 const MONTHS: [&str; 12] =

@@ -5,12 +5,12 @@ use crate::basics::reason::Reason;
 use bytes::BufMut;
 
 /// The exclusive upper bound on values that can be encoded.
-pub(crate) const END: u64 = 1 << 62;
+pub(crate) const VALUE_LIMIT: u64 = 1 << 62;
 
 /// The maximum size of an encoded integer, in bytes.
 pub(crate) const SIZE_MAX: usize = 8;
 
-/// Appends the encoding of `value`, which must be less than [`END`].
+/// Appends the encoding of `value`, which must be less than [`VALUE_LIMIT`].
 #[inline]
 pub(crate) fn put(out: &mut impl BufMut, value: u64) {
     match u8::try_from(value) {
@@ -21,13 +21,13 @@ pub(crate) fn put(out: &mut impl BufMut, value: u64) {
 
 /// Appends a length-prefixed byte string.
 #[inline]
-pub(crate) fn put_text(out: &mut impl BufMut, text: &[u8]) {
-    put(out, wide(text.len()));
+pub(crate) fn put_length_prefixed(out: &mut impl BufMut, text: &[u8]) {
+    put(out, to_u64(text.len()));
     out.put_slice(text);
 }
 
 /// Returns the encoded size of `value`, in bytes.
-pub(crate) const fn size(value: u64) -> usize {
+pub(crate) const fn encoded_len(value: u64) -> usize {
     match value {
         0..0x40 => 1,
         0x40..0x4000 => 2,
@@ -46,7 +46,7 @@ fn put_long(out: &mut impl BufMut, value: u64) {
     {
         out.put_u32(0x8000_0000 | short);
     } else {
-        debug_assert!(value < END, "{value} is too large for a varint");
+        debug_assert!(value < VALUE_LIMIT, "{value} is too large for a varint");
         out.put_u64(0xc000_0000_0000_0000 | value);
     }
 }
@@ -63,7 +63,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Option<(u64, usize)>, Reason> {
             (u32::from_be_bytes([a & 0x3f, b, c, d]).into(), 4, 1 << 14)
         }
         [0xc0..=0xff, ..] if let Some(all) = bytes.first_chunk() => {
-            (u64::from_be_bytes(*all) % END, 8, 1 << 30)
+            (u64::from_be_bytes(*all) % VALUE_LIMIT, 8, 1 << 30)
         }
         [..] => return Ok(None),
     };
@@ -73,7 +73,7 @@ pub(crate) fn read(bytes: &[u8]) -> Result<Option<(u64, usize)>, Reason> {
 /// Decodes a payload that consists of one integer.
 pub(crate) fn read_whole(bytes: &[u8]) -> Result<u64, Reason> {
     let mut cursor = Cursor::new(bytes);
-    let number = cursor.number()?;
+    let number = cursor.read_varint()?;
     cursor.finish().map(|()| number)
 }
 
@@ -94,25 +94,25 @@ impl<'a> Cursor<'a> {
         self.0.is_empty()
     }
 
-    pub(crate) fn byte(&mut self) -> Result<u8, Reason> {
+    pub(crate) fn read_u8(&mut self) -> Result<u8, Reason> {
         let (first, rest) = self.0.split_first().ok_or(Reason::BadFrame)?;
         self.0 = rest;
         Ok(*first)
     }
 
     /// Reads a byte that must be 0 or 1.
-    pub(crate) fn flag(&mut self) -> Result<bool, Reason> {
-        let byte = self.byte()?;
+    pub(crate) fn read_bool(&mut self) -> Result<bool, Reason> {
+        let byte = self.read_u8()?;
         if byte <= 1 { Ok(byte == 1) } else { Err(Reason::BadFrame) }
     }
 
-    pub(crate) fn array<const N: usize>(&mut self) -> Result<[u8; N], Reason> {
+    pub(crate) fn read_array<const N: usize>(&mut self) -> Result<[u8; N], Reason> {
         let (array, rest) = self.0.split_first_chunk().ok_or(Reason::BadFrame)?;
         self.0 = rest;
         Ok(*array)
     }
 
-    pub(crate) fn number(&mut self) -> Result<u64, Reason> {
+    pub(crate) fn read_varint(&mut self) -> Result<u64, Reason> {
         if let [short @ ..0x40, rest @ ..] = self.0 {
             self.0 = rest;
             return Ok(u64::from(*short));
@@ -124,7 +124,7 @@ impl<'a> Cursor<'a> {
 
     /// Reads a length-prefixed byte string.
     pub(crate) fn text(&mut self) -> Result<&'a [u8], Reason> {
-        let size = usize::try_from(self.number()?).map_err(|_| Reason::BadFrame)?;
+        let size = usize::try_from(self.read_varint()?).map_err(|_| Reason::BadFrame)?;
         let (text, rest) = self.0.split_at_checked(size).ok_or(Reason::BadFrame)?;
         self.0 = rest;
         Ok(text)
@@ -137,12 +137,12 @@ impl<'a> Cursor<'a> {
 }
 
 /// Converts a length or count to `u64`, saturating on overflow.
-pub(crate) fn wide(count: usize) -> u64 {
+pub(crate) fn to_u64(count: usize) -> u64 {
     u64::try_from(count).unwrap_or(u64::MAX)
 }
 
 /// Converts a `u64` to `usize`. Values that do not fit saturate, which in effect means "unlimited".
-pub(crate) fn narrow(number: u64) -> usize {
+pub(crate) fn to_usize(number: u64) -> usize {
     usize::try_from(number).unwrap_or(usize::MAX)
 }
 
@@ -158,7 +158,7 @@ mod tests {
                 let mut out = BytesMut::new();
                 put(&mut out, value);
                 assert_eq!(read(&out), Ok(Some((value, out.len()))), "{value}");
-                assert_eq!(size(value), out.len(), "{value}");
+                assert_eq!(encoded_len(value), out.len(), "{value}");
                 for cut in 0..out.len() {
                     assert_eq!(read(&out[..cut]), Ok(None), "{value} cut at {cut}");
                 }

@@ -400,7 +400,7 @@ pub(crate) fn close<L>(conn: ConnId, cut: bool, actions: &mut VecDeque<Action<L>
 /// Drops FIN requests from the front of the action queue if their connection has since been
 /// aborted, as reported by `was_truncated`. [`close`] also cancels them, but the driver may poll
 /// the queue before that is called.
-pub(crate) fn retract_finish<L>(
+pub(crate) fn cancel_pending_fin<L>(
     actions: &mut VecDeque<Action<L>>,
     was_truncated: impl Fn(ConnId) -> bool,
 ) {

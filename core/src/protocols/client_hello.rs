@@ -8,24 +8,24 @@ use crate::basics::prelude::*;
 
 /// The result of parsing the start of a connection.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Parsed {
+pub enum ParseResult {
     /// The `ClientHello` is incomplete. Parse again once this many bytes have arrived in total,
     /// which is at most [`HELLO_MAX`].
-    Need(usize),
+    Incomplete(usize),
     /// The client asks for this host name, which is in lowercase.
-    Name(String),
+    ServerName(String),
     /// The bytes are not a `ClientHello` of at most [`HELLO_MAX`] bytes with one valid host name.
-    NoName,
+    NoServerName,
 }
 
 /// Parses the bytes received so far. The result does not depend on how the `ClientHello` is split
 /// into records or reads.
-pub fn parse(bytes: &[u8]) -> Parsed {
+pub fn parse(bytes: &[u8]) -> ParseResult {
     let bytes = bytes.get(..HELLO_MAX).unwrap_or(bytes);
     match reassemble(bytes) {
-        Ok(hello) => server_name(&hello).map_or(Parsed::NoName, Parsed::Name),
-        Err(Some(total)) if total <= HELLO_MAX => Parsed::Need(total),
-        Err(_) => Parsed::NoName,
+        Ok(hello) => server_name(&hello).map_or(ParseResult::NoServerName, ParseResult::ServerName),
+        Err(Some(total)) if total <= HELLO_MAX => ParseResult::Incomplete(total),
+        Err(_) => ParseResult::NoServerName,
     }
 }
 
@@ -35,7 +35,9 @@ fn reassemble(bytes: &[u8]) -> Result<Vec<u8>, Option<usize>> {
     let (mut message, mut offset) = (Vec::new(), 0);
     loop {
         let length = match *message {
-            [CLIENT_HELLO, high, middle, low, ..] => MESSAGE_HEADER + number(&[high, middle, low]),
+            [CLIENT_HELLO, high, middle, low, ..] => {
+                MESSAGE_HEADER + read_uint(&[high, middle, low])
+            }
             [] | [CLIENT_HELLO, ..] => MESSAGE_HEADER,
             [_, ..] => return Err(None),
         };
@@ -48,7 +50,7 @@ fn reassemble(bytes: &[u8]) -> Result<Vec<u8>, Option<usize>> {
         }
         let size = match *bytes.get(offset..).unwrap_or_default() {
             [] if offset == 0 => return Err(Some(1)),
-            [HANDSHAKE, 3, _, high, low, ..] => number(&[high, low]),
+            [HANDSHAKE, 3, _, high, low, ..] => read_uint(&[high, low]),
             // Wait for the whole message, so that tiny records do not each cause another pass.
             [] | [HANDSHAKE] | [HANDSHAKE, 3, ..] => return Err(Some(total_min)),
             [_, ..] => return Err(None),
@@ -64,15 +66,15 @@ fn reassemble(bytes: &[u8]) -> Result<Vec<u8>, Option<usize>> {
 
 fn server_name(mut message: &[u8]) -> Option<String> {
     take(&mut message, 1)?;
-    let mut hello = vector(&mut message, 3)?;
+    let mut hello = take_vector(&mut message, 3)?;
     // Skip the version and the random, then the session ID, cipher suites and compression methods.
     take(&mut hello, 2 + 32)?;
     for width in [1, 2, 1] {
-        vector(&mut hello, width)?;
+        take_vector(&mut hello, width)?;
     }
-    let (mut extensions, mut found) = (vector(&mut hello, 2)?, None);
+    let (mut extensions, mut found) = (take_vector(&mut hello, 2)?, None);
     while !extensions.is_empty() {
-        let (kind, body) = (number(take(&mut extensions, 2)?), vector(&mut extensions, 2)?);
+        let (kind, body) = (read_uint(take(&mut extensions, 2)?), take_vector(&mut extensions, 2)?);
         // With two names, the service might act on the one that did not select it.
         if kind == SERVER_NAME && found.replace(body).is_some() {
             return None;
@@ -83,8 +85,8 @@ fn server_name(mut message: &[u8]) -> Option<String> {
 
 /// Parses a `server_name` extension that has exactly one name (RFC 6066, section 3).
 fn host_name(mut extension: &[u8]) -> Option<String> {
-    let mut list = vector(&mut extension, 2)?;
-    let (kind, name) = (number(take(&mut list, 1)?), vector(&mut list, 2)?);
+    let mut list = take_vector(&mut extension, 2)?;
+    let (kind, name) = (read_uint(take(&mut list, 1)?), take_vector(&mut list, 2)?);
     let is_valid = kind == HOST_NAME
         && extension.is_empty()
         && list.is_empty()
@@ -94,8 +96,8 @@ fn host_name(mut extension: &[u8]) -> Option<String> {
 }
 
 /// Removes and returns a field that starts with its length, which is `width` bytes wide.
-fn vector<'a>(bytes: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
-    let length = number(take(bytes, width)?);
+fn take_vector<'a>(bytes: &mut &'a [u8], width: usize) -> Option<&'a [u8]> {
+    let length = read_uint(take(bytes, width)?);
     take(bytes, length)
 }
 
@@ -103,7 +105,7 @@ fn take<'a>(bytes: &mut &'a [u8], count: usize) -> Option<&'a [u8]> {
     bytes.split_off(..count)
 }
 
-fn number(big_endian: &[u8]) -> usize {
+fn read_uint(big_endian: &[u8]) -> usize {
     big_endian.iter().fold(0, |sum, byte| sum << 8 | usize::from(*byte))
 }
 

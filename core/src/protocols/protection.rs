@@ -11,7 +11,7 @@ pub enum Protection {
     Yield,
     /// The agent states nothing, as older agents do.
     #[default]
-    Unstated,
+    Unspecified,
     Password,
     /// The agent requires credentials, and displaces the agents that do not.
     Exclusive,
@@ -21,7 +21,7 @@ impl Protection {
     /// Reads the protection from the headers of a registration.
     pub(crate) fn read(fields: &Fields) -> Self {
         let stated = NAMES.iter().find(|(_, name)| fields.get(HEADER) == Some(name.as_bytes()));
-        stated.map_or(Self::Unstated, |(protection, _)| *protection)
+        stated.map_or(Self::Unspecified, |(protection, _)| *protection)
     }
 
     pub(crate) fn write(self, fields: &mut Fields) {
@@ -34,7 +34,7 @@ impl Protection {
     pub(crate) fn yields_to(self, other: Self) -> bool {
         match self {
             Self::Yield => other >= Self::Password,
-            Self::Unstated => other == Self::Exclusive,
+            Self::Unspecified => other == Self::Exclusive,
             Self::Password | Self::Exclusive => false,
         }
     }
@@ -136,7 +136,7 @@ impl AccessReport {
 }
 
 /// The handshake header with which an agent requests ACCESS frames, and a node confirms them.
-pub(crate) const REPORTS: &str = "x-pico-access";
+pub(crate) const ACCESS_REPORTS_HEADER: &str = "x-pico-access";
 /// The code with which an agent gives up a listener that needs login on a server without it.
 pub const LOGIN_UNSUPPORTED: &str = "login_unsupported";
 /// The maximum number of nodes in a report. One listener has tunnels to fewer nodes.

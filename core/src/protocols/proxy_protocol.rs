@@ -9,9 +9,9 @@ use core::str::FromStr;
 
 /// The result of parsing the start of a connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Parsed {
+pub enum ParseResult {
     /// The header is incomplete. Parse again once this many bytes have arrived in total.
-    Need(usize),
+    Incomplete(usize),
     /// The header is complete.
     Header {
         /// The size of the header. The bytes after it belong to the client.
@@ -46,14 +46,14 @@ pub enum Error {
 ///
 /// The result does not depend on how the bytes were split into reads, or on the bytes after the
 /// header. IPv4-mapped IPv6 addresses are returned as IPv4 addresses.
-pub fn parse(bytes: &[u8]) -> Result<Parsed, Error> {
+pub fn parse(bytes: &[u8]) -> Result<ParseResult, Error> {
     let may_start_with = |signature: &[u8]| bytes.iter().zip(signature).all(|(a, b)| a == b);
     if bytes.starts_with(V1_SIGNATURE) {
         parse_v1(bytes)
     } else if let Some(rest) = bytes.strip_prefix(V2_SIGNATURE) {
         parse_v2(rest)
     } else if may_start_with(V1_SIGNATURE) || may_start_with(V2_SIGNATURE) {
-        Ok(Parsed::Need(bytes.len() + 1))
+        Ok(ParseResult::Incomplete(bytes.len() + 1))
     } else {
         Err(Error::Missing)
     }
@@ -61,18 +61,18 @@ pub fn parse(bytes: &[u8]) -> Result<Parsed, Error> {
 
 /// Encodes a version 1 (text) header. If only one address is IPv4, it is mapped to IPv6.
 pub fn encode_v1(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
-    let addresses = match Pair::new(source, destination) {
-        Pair::V4(from, to) => format!("TCP4 {from} {to}"),
-        Pair::V6(from, to) => format!("TCP6 {from} {to}"),
+    let addresses = match IpPair::new(source, destination) {
+        IpPair::V4(from, to) => format!("TCP4 {from} {to}"),
+        IpPair::V6(from, to) => format!("TCP6 {from} {to}"),
     };
     format!("PROXY {addresses} {} {}\r\n", source.port(), destination.port()).into_bytes()
 }
 
 /// Encodes a version 2 (binary) header. If only one address is IPv4, it is mapped to IPv6.
 pub fn encode_v2(source: SocketAddr, destination: SocketAddr) -> Vec<u8> {
-    let (family, length, addresses) = match Pair::new(source, destination) {
-        Pair::V4(from, to) => (TCP4, 12, [from.octets(), to.octets()].concat()),
-        Pair::V6(from, to) => (TCP6, 36, [from.octets(), to.octets()].concat()),
+    let (family, length, addresses) = match IpPair::new(source, destination) {
+        IpPair::V4(from, to) => (TCP4, 12, [from.octets(), to.octets()].concat()),
+        IpPair::V6(from, to) => (TCP6, 36, [from.octets(), to.octets()].concat()),
     };
     let (from, to) = (source.port().to_be_bytes(), destination.port().to_be_bytes());
     [V2_SIGNATURE, &[PROXY, family, 0, length], &addresses, &from, &to].concat()
@@ -84,12 +84,12 @@ pub(crate) fn encode_local() -> Vec<u8> {
 }
 
 /// Two IP addresses of the same family, as a header requires.
-enum Pair {
+enum IpPair {
     V4(Ipv4Addr, Ipv4Addr),
     V6(Ipv6Addr, Ipv6Addr),
 }
 
-impl Pair {
+impl IpPair {
     fn new(source: SocketAddr, destination: SocketAddr) -> Self {
         let widen = |ip| match ip {
             IpAddr::V4(ip) => ip.to_ipv6_mapped(),
@@ -102,43 +102,47 @@ impl Pair {
     }
 }
 
-fn parse_v1(bytes: &[u8]) -> Result<Parsed, Error> {
+fn parse_v1(bytes: &[u8]) -> Result<ParseResult, Error> {
     let bytes = bytes.get(..V1_MAX).unwrap_or(bytes);
     let Some(end) = memchr::memchr(b'\n', bytes) else {
         let need = bytes.len() + 1;
-        return if need > V1_MAX { Err(Error::Malformed) } else { Ok(Parsed::Need(need)) };
+        return if need > V1_MAX {
+            Err(Error::Malformed)
+        } else {
+            Ok(ParseResult::Incomplete(need))
+        };
     };
     let line = bytes.get(V1_SIGNATURE.len()..end).and_then(|line| line.strip_suffix(b"\r"));
     let mut fields = line.ok_or(Error::Malformed)?.split(|byte| *byte == b' ');
     let addresses = match fields.next() {
-        Some(b"TCP4") => Some(v1_addresses::<Ipv4Addr>(fields).ok_or(Error::Malformed)?),
-        Some(b"TCP6") => Some(v1_addresses::<Ipv6Addr>(fields).ok_or(Error::Malformed)?),
+        Some(b"TCP4") => Some(parse_v1_addresses::<Ipv4Addr>(fields).ok_or(Error::Malformed)?),
+        Some(b"TCP6") => Some(parse_v1_addresses::<Ipv6Addr>(fields).ok_or(Error::Malformed)?),
         // The rest of the line must be ignored.
         Some(b"UNKNOWN") => None,
         _ => return Err(Error::Malformed),
     };
-    Ok(Parsed::Header { length: end + 1, addresses })
+    Ok(ParseResult::Header { length: end + 1, addresses })
 }
 
 /// Parses exactly two addresses and two ports.
-fn v1_addresses<'a, Ip: FromStr + Into<IpAddr>>(
+fn parse_v1_addresses<'a, Ip: FromStr + Into<IpAddr>>(
     mut fields: impl Iterator<Item = &'a [u8]>,
 ) -> Option<Addresses> {
     let mut next = || str::from_utf8(fields.next()?).ok();
     let ips: [Ip; 2] = [next()?.parse().ok()?, next()?.parse().ok()?];
-    let ports = [v1_port(next()?)?, v1_port(next()?)?];
+    let ports = [parse_v1_port(next()?)?, parse_v1_port(next()?)?];
     fields.next().is_none().then(|| Addresses::new(ips, ports))
 }
 
 /// Parses a decimal port without a sign or leading zeros.
-fn v1_port(text: &str) -> Option<u16> {
+fn parse_v1_port(text: &str) -> Option<u16> {
     text.parse().ok().filter(|_| text == "0" || !text.starts_with(['0', '+']))
 }
 
 /// Parses the bytes that follow the signature.
-fn parse_v2(bytes: &[u8]) -> Result<Parsed, Error> {
+fn parse_v2(bytes: &[u8]) -> Result<ParseResult, Error> {
     let Some((&[command, family, high, low], rest)) = bytes.split_first_chunk() else {
-        return Ok(Parsed::Need(V2_FIXED));
+        return Ok(ParseResult::Incomplete(V2_FIXED));
     };
     let size = usize::from(u16::from_be_bytes([high, low]));
     let length = V2_FIXED + size;
@@ -149,17 +153,17 @@ fn parse_v2(bytes: &[u8]) -> Result<Parsed, Error> {
     if length > HEADER_MAX {
         return Err(Error::TooLarge);
     }
-    let Some(block) = rest.get(..size) else { return Ok(Parsed::Need(length)) };
+    let Some(block) = rest.get(..size) else { return Ok(ParseResult::Incomplete(length)) };
     let addresses = match (command, family) {
-        (PROXY, TCP4) => Some(v2_addresses::<4>(block).ok_or(Error::Malformed)?),
-        (PROXY, TCP6) => Some(v2_addresses::<16>(block).ok_or(Error::Malformed)?),
+        (PROXY, TCP4) => Some(parse_v2_addresses::<4>(block).ok_or(Error::Malformed)?),
+        (PROXY, TCP6) => Some(parse_v2_addresses::<16>(block).ok_or(Error::Malformed)?),
         _ => None,
     };
-    Ok(Parsed::Header { length, addresses })
+    Ok(ParseResult::Header { length, addresses })
 }
 
 /// Reads two addresses of `N` bytes and two ports, and ignores the TLVs that follow them.
-fn v2_addresses<const N: usize>(block: &[u8]) -> Option<Addresses>
+fn parse_v2_addresses<const N: usize>(block: &[u8]) -> Option<Addresses>
 where
     IpAddr: From<[u8; N]>,
 {

@@ -1,6 +1,6 @@
 //! What the admin ports of nodes and agents need to serve metrics and pages.
 
-use crate::protocols::head::{RequestHead, elements, thousandths};
+use crate::protocols::head::{RequestHead, elements, parse_quality};
 use bytes::Bytes;
 
 /// Information about the running program.
@@ -41,7 +41,7 @@ pub(crate) fn negotiate_format(head: &RequestHead) -> Format {
         let mut ours = true;
         for (name, value) in parts.filter_map(|part| part.split_once('=')) {
             match name.trim() {
-                "q" | "Q" => weight = thousandths(value.trim()),
+                "q" | "Q" => weight = parse_quality(value.trim()),
                 "version" => ours = value.trim().trim_matches('"') == "1.0.0",
                 _ => {}
             }

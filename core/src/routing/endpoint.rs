@@ -4,7 +4,7 @@ use super::hosts::Hosts;
 use super::public_url::PublicUrl;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::head::{Fields, RequestHead, valid_authority};
+use crate::protocols::head::{Fields, RequestHead, is_valid_authority};
 use core::borrow::Borrow;
 use core::net::Ipv4Addr;
 
@@ -126,7 +126,7 @@ pub(crate) fn endpoint_by_authority(
     public: Option<&PublicUrl>,
     authority: &[u8],
 ) -> Result<EndpointId, Reason> {
-    if !valid_authority(authority) {
+    if !is_valid_authority(authority) {
         return Err(Reason::BadRequest);
     }
     if let Some(endpoint) = hosts.find(authority) {

@@ -56,7 +56,7 @@ impl Protocol {
 
     /// Returns the protocol of a request on a tunnel or link.
     pub(crate) fn of(head: &RequestHead) -> Self {
-        match TransportProtocol::of(head) {
+        match TransportProtocol::from_request(head) {
             None => Self::Http,
             Some(TransportProtocol::Tcp) => Self::Tcp,
             Some(TransportProtocol::Udp) => Self::Udp,

@@ -9,7 +9,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
 use crate::basics::sorted_map::SortedMap;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 
 /// The shortcuts of each endpoint, each with the node that it bypasses.
 pub(super) type Shortcuts = SortedMap<RouteKey, Vec<(Target, InstanceId)>>;
@@ -56,7 +56,7 @@ impl Routes {
             (Target::Node(holder) == chosen.place).then_some(target)
         });
         let all = all.filter(|target| rank(*target) < Rank::Unavailable);
-        let tunnels = narrow(chosen.weight.into());
+        let tunnels = to_usize(chosen.weight.into());
         // Bypass the remote node only if there is a shortcut for each of its tunnels. Otherwise an
         // agent without a shortcut would receive no calls.
         if all.clone().count() < tunnels || tunnels > EXACT_WEIGHT_MAX {
@@ -67,7 +67,7 @@ impl Routes {
             all.filter(|target| !loads.is_degraded(*target) && rank(*target) < Rank::Ejected);
         let count = fit.clone().count();
         let best = if count > 1 {
-            let all = fit.cycle().skip(narrow(rng.below(wide(count)))).take(count);
+            let all = fit.cycle().skip(to_usize(rng.below(to_u64(count)))).take(count);
             all.min_by_key(|target| loads.work(*target))
         } else {
             fit.next()

@@ -190,13 +190,13 @@ impl Counters {
         self.requests.sum(&other.requests);
         self.relayed.sum(&other.relayed);
         self.ports.sum(&other.ports);
-        self.refused.sum(&other.refused);
+        self.refused.merge(&other.refused);
         self.tunnels.serving += other.tunnels.serving;
         self.tunnels.ending += other.tunnels.ending;
         self.tunnels.shortcuts += other.tunnels.shortcuts;
         self.tunnels.splices += other.tunnels.splices;
         self.tunnels.opened += other.tunnels.opened;
-        self.tunnels.closed.sum(&other.tunnels.closed);
+        self.tunnels.closed.merge(&other.tunnels.closed);
         self.links.sum(&other.links);
         self.calls.sum(&other.calls);
         self.unusable_files += other.unusable_files;
@@ -207,9 +207,9 @@ impl Requests {
     fn sum(&mut self, other: &Self) {
         self.accepted += other.accepted;
         self.answered += other.answered;
-        self.failed.sum(&other.failed);
+        self.failed.merge(&other.failed);
         self.in_flight += other.in_flight;
-        self.statuses.sum(&other.statuses);
+        self.statuses.merge(&other.statuses);
         self.first.sum(&other.first);
         self.whole.sum(&other.whole);
         self.body_in = self.body_in.saturating_add(other.body_in);

@@ -73,7 +73,7 @@ impl DirectoryEntry {
         } else if let Some(summary) = name.strip_prefix(RECORDS) {
             let (sequence, digest) = summary.split_once('.')?;
             let hex = |text: &str| u64::from_str_radix(text, 16).ok().filter(|_| text.len() == 16);
-            let sequence = hex(sequence).filter(|sequence| *sequence < varint::END)?;
+            let sequence = hex(sequence).filter(|sequence| *sequence < varint::VALUE_LIMIT)?;
             Self::Records(Summary { sequence, digest: hex(digest)? }, weight > 0)
         } else if name == SUPPORT {
             Self::Support(index.map(|at| SUPPORTS.get(at).copied().unwrap_or(Support::InUse)))
@@ -93,7 +93,8 @@ const PROTECTION: &str = "~pw.";
 const RECORDS: &str = "~records.";
 const SUPPORT: &str = "~objects.1";
 /// The protections in the order of their weights. The first stands for tunnels on standby.
-const LEVELS: [Protection; 3] = [Protection::Unstated, Protection::Password, Protection::Exclusive];
+const LEVELS: [Protection; 3] =
+    [Protection::Unspecified, Protection::Password, Protection::Exclusive];
 const SUPPORTS: [Support; 2] = [Support::Empty, Support::InUse];
 
 #[cfg(test)]
@@ -124,7 +125,7 @@ mod tests {
             (Entry::Available(ShortKey::of(&http), None), "~up.a", 0),
             (Entry::Available(ShortKey::of(&tcp), Some(0)), "~up.~tcp~a", 1),
             (protection(None), "~pw.a", 0),
-            (protection(Some(Protection::Unstated)), "~pw.a", 1),
+            (protection(Some(Protection::Unspecified)), "~pw.a", 1),
             (protection(Some(Protection::Password)), "~pw.a", 2),
             (protection(Some(Protection::Exclusive)), "~pw.a", 3),
             (Entry::Records(summary, false), records, 0),

@@ -36,7 +36,7 @@ impl<K: Ord + Clone, const EACH: usize> Shares<K, EACH> {
         let held = self.held.get(party).copied().unwrap_or(0);
         let free = (2 * EACH).saturating_sub(self.total);
         let reserved = held < RESERVED_EACH && self.total < 2 * EACH + EACH / 2;
-        let together = tenant.map_or(held, |name| self.tenants.of(name));
+        let together = tenant.map_or(held, |name| self.tenants.amount_of(name));
         let granted = together < free || reserved && together < free + RESERVED_PER_TENANT;
         if granted {
             self.held.insert(party.clone(), held + 1);

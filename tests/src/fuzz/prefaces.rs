@@ -3,17 +3,17 @@
 
 use crate::choices::Choices;
 use pico_core::internal::client_hello::{self, HELLO_MAX};
-use pico_core::internal::postgres::{self, Opening};
+use pico_core::internal::postgres::{self, FirstMessage};
 use pico_core::internal::proxy_protocol::{self, Addresses, HEADER_MAX, encode_v1, encode_v2};
 use std::fmt::Debug;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Parses `data` as a PROXY protocol header, and also uses it to generate valid headers.
 pub(super) fn proxy_header(data: &[u8]) {
-    use proxy_protocol::Parsed;
+    use proxy_protocol::ParseResult;
     let parse = |bytes: &[u8]| match proxy_protocol::parse(bytes) {
-        Ok(Parsed::Need(total)) => Step::Need(total),
-        Ok(Parsed::Header { length, addresses }) => Step::Found((length, addresses)),
+        Ok(ParseResult::Incomplete(total)) => Step::Need(total),
+        Ok(ParseResult::Header { length, addresses }) => Step::Found((length, addresses)),
         Err(error) => Step::Failed(error),
     };
     if let Some((used, (length, _))) = check_prefixes(data, HEADER_MAX, parse) {
@@ -33,16 +33,18 @@ pub(super) fn proxy_header(data: &[u8]) {
 /// Parses `data` as the start of a TLS connection, and also uses it to generate a valid
 /// `ClientHello` in records of arbitrary sizes.
 pub(super) fn server_name(data: &[u8]) {
-    use client_hello::Parsed;
+    use client_hello::ParseResult;
     check_prefixes(data, postgres::REQUEST_BYTES, |bytes| match postgres::parse(bytes) {
-        Opening::Incomplete => Step::Need(bytes.len() + 1),
-        Opening::Other => Step::Failed(()),
-        found @ (Opening::Tls | Opening::Gssapi | Opening::Plaintext) => Step::Found(found),
+        FirstMessage::Incomplete => Step::Need(bytes.len() + 1),
+        FirstMessage::Other => Step::Failed(()),
+        found @ (FirstMessage::Tls | FirstMessage::Gssapi | FirstMessage::Plaintext) => {
+            Step::Found(found)
+        }
     });
     let parse = |bytes: &[u8]| match client_hello::parse(bytes) {
-        Parsed::Need(total) => Step::Need(total),
-        Parsed::Name(name) => Step::Found(name),
-        Parsed::NoName => Step::Failed(()),
+        ParseResult::Incomplete(total) => Step::Need(total),
+        ParseResult::ServerName(name) => Step::Found(name),
+        ParseResult::NoServerName => Step::Failed(()),
     };
     if let Some((_, name)) = check_prefixes(data, HELLO_MAX, parse) {
         assert!(name.bytes().all(|byte| byte.is_ascii_graphic() && !byte.is_ascii_uppercase()));

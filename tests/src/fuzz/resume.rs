@@ -4,7 +4,9 @@
 use crate::choices::{Choices, keyed};
 use bytes::BytesMut;
 use core::time::Duration;
-use pico_core::internal::resume::{Action, Budget, End, Machine, Role, WINDOW_MIN_BYTES};
+use pico_core::internal::resume::{
+    Action, CloseReason, Machine, MemoryBudget, Role, WINDOW_MIN_BYTES,
+};
 use pico_core::{Instant, Limits, Reason};
 
 /// One end, with its local socket and its direction of the current call.
@@ -21,13 +23,13 @@ struct Peer {
     /// The bytes in transit to the other end, and the call's credit for more.
     wire: BytesMut,
     credit: usize,
-    end: Option<End>,
+    end: Option<CloseReason>,
 }
 
 struct Pair {
     now: Instant,
     peers: [Peer; 2],
-    budget: Budget,
+    budget: MemoryBudget,
     total: usize,
     /// The credit with which each call starts.
     window: usize,
@@ -42,7 +44,7 @@ pub(super) fn run(data: &[u8]) {
 
 fn deliver_exactly_once(choices: &mut Choices) {
     let (total, window) = (*choices.pick(&[0, 1 << 20]), *choices.pick(&[1 << 16, 3, 300]));
-    let budget = Budget::new(total);
+    let budget = MemoryBudget::new(total);
     let peers = [Role::Forwarder, Role::Agent].map(|role| Peer::new(role, &budget, window));
     let mut pair = Pair { now: Instant::ZERO, peers, budget, total, window };
     for _ in 0..STEPS_MAX {
@@ -58,7 +60,11 @@ fn deliver_exactly_once(choices: &mut Choices) {
         let has_all = own.received.len() == other.sent;
         assert!(!own.got_fin || has_all && other.has_finished, "a FIN arrived early");
         if !(own.has_reset || other.has_reset) {
-            assert!(own.got_fin && own.end == Some(End::Complete), "ended with {:?}", own.end);
+            assert!(
+                own.got_fin && own.end == Some(CloseReason::Complete),
+                "ended with {:?}",
+                own.end
+            );
         } else if !own.has_reset && other.end.is_none() {
             assert!(has_all, "the data before a reset was lost");
         }
@@ -68,8 +74,8 @@ fn deliver_exactly_once(choices: &mut Choices) {
 }
 
 /// Returns the effect of arbitrary records that arrive in chunks of `size` bytes.
-fn parse(role: Role, data: &[u8], size: usize) -> (Vec<u8>, bool, Option<End>) {
-    let mut peer = Peer::new(role, &Budget::new(0), 100);
+fn parse(role: Role, data: &[u8], size: usize) -> (Vec<u8>, bool, Option<CloseReason>) {
+    let mut peer = Peer::new(role, &MemoryBudget::new(0), 100);
     peer.poll(Instant::ZERO);
     peer.machine.send(Instant::ZERO, BytesMut::zeroed(200), true);
     peer.poll(Instant::ZERO);
@@ -79,7 +85,7 @@ fn parse(role: Role, data: &[u8], size: usize) -> (Vec<u8>, bool, Option<End>) {
     }
     assert!(peer.unwritten <= WINDOW_MIN_BYTES);
     // How much of an oversized record is delivered depends on the split.
-    peer.received.retain(|_| peer.end != Some(End::Reset(Reason::FlowControl)));
+    peer.received.retain(|_| peer.end != Some(CloseReason::Reset(Reason::FlowControl)));
     (peer.received, peer.got_fin, peer.end)
 }
 
@@ -119,7 +125,7 @@ impl Pair {
             }
             (0..2).for_each(|side| self.transfer(side, usize::MAX));
         }
-        if self.peers[0].end == Some(End::Complete) {
+        if self.peers[0].end == Some(CloseReason::Complete) {
             self.transfer(0, usize::MAX);
             // If the forwarder's last acknowledgment was lost, the agent waits for its timeout.
             (0..2).for_each(|_| self.pass(TIMEOUT));
@@ -160,7 +166,7 @@ impl Pair {
 }
 
 impl Peer {
-    fn new(role: Role, budget: &Budget, credit: usize) -> Self {
+    fn new(role: Role, budget: &MemoryBudget, credit: usize) -> Self {
         let mut machine = Machine::new(Instant::ZERO, role, TIMEOUT, budget);
         machine.credit(credit);
         // An agent waits only briefly for a forwarder from which it has received nothing.

@@ -50,7 +50,7 @@ pub(super) fn stream(data: &[u8]) {
             8..=13 => end.grant(now, choices.size(5000)),
             14..=25 => end.transfer(now, peer, choices.size(5000)),
             26..=29 if hostile && end.stream.read_capacity() > 0 => {
-                end.stream.event(now, Event::Received(choices.bytes(40).into()));
+                end.stream.on_socket_event(now, Event::Received(choices.bytes(40).into()));
             }
             30 if choices.chance(1, 4) => {
                 faults = true;
@@ -58,7 +58,7 @@ pub(super) fn stream(data: &[u8]) {
                     let stop = if choices.chance(1, 2) { Stream::abort } else { Stream::reset };
                     stop(&mut end.stream, now, Reason::Canceled);
                 } else {
-                    end.stream.event(now, Event::Lost(Fault::Reset));
+                    end.stream.on_socket_event(now, Event::Lost(Fault::Reset));
                 }
             }
             _ => {
@@ -138,7 +138,7 @@ impl End {
 
     fn grant(&mut self, now: Instant, count: usize) {
         self.credit = self.credit.saturating_add(count);
-        self.stream.credit(now, count);
+        self.stream.add_credit(now, count);
     }
 
     /// Moves up to `most` bytes to the peer, or else the FIN or reset that is due.
@@ -146,8 +146,8 @@ impl End {
         if !self.stream.outbox().is_empty() {
             let bytes: BytesMut = self.stream.outbox().pieces().flatten().take(most).collect();
             if peer.stream.read_capacity() > 0 && !bytes.is_empty() {
-                self.stream.event(now, Event::Sent(bytes.len()));
-                peer.stream.event(now, Event::Received(bytes));
+                self.stream.on_socket_event(now, Event::Sent(bytes.len()));
+                peer.stream.on_socket_event(now, Event::Received(bytes));
             }
         } else if !self.signaled
             && peer.stream.read_capacity() > 0
@@ -155,7 +155,8 @@ impl End {
         {
             self.signaled = true;
             let is_fin = self.finished && !self.stream.was_truncated();
-            peer.stream.event(now, if is_fin { Event::Eof } else { Event::Lost(Fault::Reset) });
+            peer.stream
+                .on_socket_event(now, if is_fin { Event::Eof } else { Event::Lost(Fault::Reset) });
         }
     }
 

@@ -5,7 +5,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Instant;
 use pico_core::id::{ConnId, ConnIds, Side};
-use pico_core::internal::udp::{Arrival, Decoder, FlowKey, Flows};
+use pico_core::internal::udp::{Decoder, FlowKey, Flows, ReceiveOutcome};
 use std::collections::BTreeMap;
 
 pub(super) fn run(data: &[u8]) {
@@ -71,7 +71,7 @@ fn run_flows(choices: &mut Choices) {
                 let key = FlowKey { port: choices.below(2), local: None, peer };
                 (offered, allowed) = (offered + 1, allowed + 3 * (size + 28));
                 let arrival = flows.receive(now, key, &datagram, || ids.issue());
-                if let Arrival::Opened { conn, evicted } = arrival {
+                if let ReceiveOutcome::Opened { conn, evicted } = arrival {
                     assert!(evicted.is_none_or(|it| open.remove(&it).is_some()));
                     assert!(open.values().all(|it| it.0 != key), "a client has two flows");
                     open.insert(conn, (key, Vec::new()));
@@ -89,7 +89,7 @@ fn run_flows(choices: &mut Choices) {
     for conn in open.into_keys() {
         flows.close(now, conn);
     }
-    assert_eq!(passed + flows.losses.0.iter().sum::<u64>(), offered, "a loss was not counted");
+    assert_eq!(passed + flows.drops.0.iter().sum::<u64>(), offered, "a loss was not counted");
 }
 
 const FLOWS_MAX: usize = 4;

@@ -28,18 +28,21 @@ fn cases(file: &str) -> Vec<(String, Vec<u8>, String)> {
 
 #[test]
 fn proxy_protocol_headers_parse_as_specified() {
-    use proxy_protocol::Parsed;
+    use proxy_protocol::ParseResult;
     for (name, bytes, expected) in cases("vectors/proxy-protocol.txt") {
         let found = match proxy_protocol::parse(&bytes) {
-            Ok(Parsed::Header { length, addresses: Some(Addresses { source, destination }) }) => {
+            Ok(ParseResult::Header {
+                length,
+                addresses: Some(Addresses { source, destination }),
+            }) => {
                 if name.ends_with("as Pico sends it") {
                     let encode = if bytes[0] == b'P' { encode_v1 } else { encode_v2 };
                     assert_eq!(encode(source, destination), bytes, "{name}");
                 }
                 format!("{length} {source} {destination}")
             }
-            Ok(Parsed::Header { length, addresses: None }) => format!("{length} local"),
-            Ok(Parsed::Need(_)) => "incomplete".into(),
+            Ok(ParseResult::Header { length, addresses: None }) => format!("{length} local"),
+            Ok(ParseResult::Incomplete(_)) => "incomplete".into(),
             Err(Error::Missing) => "missing".into(),
             Err(Error::Malformed) => "malformed".into(),
             Err(Error::TooLarge) => "too large".into(),
@@ -51,12 +54,12 @@ fn proxy_protocol_headers_parse_as_specified() {
 
 #[test]
 fn sni_parsing_matches_the_test_vectors() {
-    use client_hello::Parsed;
+    use client_hello::ParseResult;
     for (name, bytes, expected) in cases("vectors/client-hello.txt") {
         let found = match client_hello::parse(&bytes) {
-            Parsed::Name(name) => name,
-            Parsed::Need(_) => "incomplete".into(),
-            Parsed::NoName => "none".into(),
+            ParseResult::ServerName(name) => name,
+            ParseResult::Incomplete(_) => "incomplete".into(),
+            ParseResult::NoServerName => "none".into(),
         };
         assert_eq!(found, expected, "{name}");
         fuzz::client_hello(&bytes);
@@ -65,12 +68,12 @@ fn sni_parsing_matches_the_test_vectors() {
 
 #[test]
 fn client_hello_in_one_byte_records_takes_few_passes_and_is_size_limited() {
-    use client_hello::Parsed;
+    use client_hello::ParseResult;
     for (size, is_within_limit) in [(5000_u16, true), (6000, false)] {
         let message = [&[1, 0][..], &size.to_be_bytes(), &vec![0; size.into()]].concat();
         let records: Vec<u8> = message.iter().flat_map(|byte| [22, 3, 1, 0, 1, *byte]).collect();
         let (mut arrived, mut passes) = (0, 0);
-        while let Parsed::Need(total) = client_hello::parse(&records[..arrived]) {
+        while let ParseResult::Incomplete(total) = client_hello::parse(&records[..arrived]) {
             (arrived, passes) = (total, passes + 1);
         }
         assert!(passes < 120 && arrived <= HELLO_MAX, "{passes} passes, {arrived} bytes");

@@ -4,7 +4,9 @@
 
 use bytes::BytesMut;
 use data_encoding::HEXLOWER;
-use pico_core::internal::resume::{Action, Budget, End, Machine, Role, TIMEOUT, WINDOW_MIN_BYTES};
+use pico_core::internal::resume::{
+    Action, CloseReason, Machine, MemoryBudget, Role, TIMEOUT, WINDOW_MIN_BYTES,
+};
 use pico_core::{Instant, Limits, Reason};
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,7 +22,7 @@ fn next_output(machine: &mut Machine, now: Instant) -> Option<String> {
             format!("write{}", HEXLOWER.encode(&bytes))
         }
         Action::Read(_) => return next_output(machine, now),
-        Action::Closed(End::Reset(reason)) => format!("closed{}", reason.codes().code),
+        Action::Closed(CloseReason::Reset(reason)) => format!("closed{}", reason.codes().code),
         Action::Closed(end) => format!("closed{end:?}").to_lowercase(),
     })
 }
@@ -29,7 +31,7 @@ fn next_output(machine: &mut Machine, now: Instant) -> Option<String> {
 fn the_agent_behaves_as_in_the_vectors() {
     for vector in VECTORS.split("\n\n") {
         let mut now = Instant::ZERO;
-        let mut machine = Machine::new(now, Role::Agent, TIMEOUT, &Budget::default());
+        let mut machine = Machine::new(now, Role::Agent, TIMEOUT, &MemoryBudget::default());
         for line in vector.lines().filter(|line| !line.starts_with('#')) {
             machine.credit(1000);
             if let Some(output) = next_output(&mut machine, now) {
@@ -64,7 +66,7 @@ struct Link {
 }
 
 impl Link {
-    fn new(budget: &Budget) -> Self {
+    fn new(budget: &MemoryBudget) -> Self {
         let now = Instant::ZERO;
         let ends = [Role::Forwarder, Role::Agent].map(|it| Machine::new(now, it, TIMEOUT, budget));
         Self { now, ends, in_transit: VecDeque::new(), readable: [0; 2] }
@@ -114,7 +116,7 @@ impl Link {
 
 #[test]
 fn one_direction_fills_a_long_link_while_the_other_is_stalled() {
-    let budget = Budget::default();
+    let budget = MemoryBudget::default();
     let mut link = Link::new(&budget);
     assert_eq!(link.second(true)[1], WINDOW_MIN_BYTES);
     assert_eq!(link.second(true), [12_500_000, 0]);
@@ -124,6 +126,6 @@ fn one_direction_fills_a_long_link_while_the_other_is_stalled() {
 
 #[test]
 fn a_connection_makes_progress_without_any_budget() {
-    let budget = Budget::new(0);
+    let budget = MemoryBudget::new(0);
     assert!(Link::new(&budget).second(true)[0] >= 4 * WINDOW_MIN_BYTES);
 }

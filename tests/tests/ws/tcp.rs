@@ -15,7 +15,7 @@ const NOW: Instant = Instant::ZERO;
 fn open() -> Stream {
     let mut stream = Stream::new(BytesMut::new(), Outbox::new(), Arc::new(Limits::default()));
     stream.open_websocket(NOW, ws::Role::Server, &Seed::from_u64(0));
-    stream.credit(NOW, 1000);
+    stream.add_credit(NOW, 1000);
     stream
 }
 
@@ -36,7 +36,7 @@ fn flush(stream: &mut Stream) -> Vec<u8> {
     let mut sent = Vec::new();
     while !stream.outbox().is_empty() {
         sent.extend(stream.outbox().pieces().flatten());
-        stream.event(NOW, Event::Sent(stream.outbox().len()));
+        stream.on_socket_event(NOW, Event::Sent(stream.outbox().len()));
     }
     sent
 }
@@ -62,8 +62,8 @@ fn tcp_over_websocket_matches_the_test_vectors() {
         for line in case.lines().skip(1) {
             let (verb, rest) = line.split_once(' ').unwrap_or((line, ""));
             match (verb, rest.split_once(' ')) {
-                ("recv", _) => stream.event(NOW, Event::Received(bytes(rest))),
-                ("fin", _) => stream.event(NOW, Event::Eof),
+                ("recv", _) => stream.on_socket_event(NOW, Event::Received(bytes(rest))),
+                ("fin", _) => stream.on_socket_event(NOW, Event::Eof),
                 ("say", Some(("data", text))) => stream.send(NOW, bytes(text), false),
                 ("say", Some((_, code))) => {
                     let reason = Reason::ALL.into_iter().find(|one| one.codes().code == code);

@@ -19,7 +19,7 @@ use pico_core::agent::{BearerToken, Proxy, Server};
 use pico_core::head::valid_target;
 use pico_core::host::Transport;
 use pico_core::internal::forward::Options;
-use pico_core::internal::resume::Budget;
+use pico_core::internal::resume::MemoryBudget;
 use pico_core::routing::EndpointId;
 use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
@@ -53,7 +53,7 @@ pub struct Forward {
     proxy_url: ProxyUrl,
     grace: Duration,
     /// Shared by all forwarders with this configuration or a clone of it.
-    budget: Budget,
+    budget: MemoryBudget,
 }
 
 impl Forward {
@@ -186,7 +186,7 @@ impl Default for Forward {
             tls: ClientTls::default(),
             proxy_url: ProxyUrl::default(),
             grace: Duration::from_secs(10),
-            budget: Budget::default(),
+            budget: MemoryBudget::default(),
         }
     }
 }

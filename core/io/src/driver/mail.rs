@@ -290,7 +290,7 @@ impl<L> Drop for Mailbox<L> {
 
 /// Returns the index of a mailbox.
 pub(crate) fn mailbox_index(of: Address) -> usize {
-    match (of, Recipient::at(of)) {
+    match (of, Recipient::from_address(of)) {
         (Address::Node, _) => 0,
         (Address::Verifier, _) => 1,
         (_, Some(Recipient::Inspector)) => 2,

@@ -10,7 +10,7 @@ use pico_core::head::{Fields, RequestHead, ResponseHead};
 use pico_core::host::{Action, App, Fault, Input, Io, Transport};
 use pico_core::http1::client as http1;
 use pico_core::id::ConnId;
-use pico_core::internal::host::{ATTEMPT_DELAY, Race};
+use pico_core::internal::host::{ATTEMPT_DELAY, AddressRace};
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
@@ -53,7 +53,7 @@ enum Command {
 
 /// A request that waits for a connection.
 struct Pending {
-    race: Race,
+    race: AddressRace,
     head: RequestHead,
     body: Option<BytesMut>,
     events: Sender<Event>,
@@ -83,7 +83,7 @@ impl Handle {
     pub fn send(&mut self, to: &[SocketAddr], head: RequestHead, body: Option<&[u8]>) -> Exchange {
         self.count += 1;
         let (id, (sender, events)) = (self.count, channel());
-        let (race, body) = (Race::new(to), body.map(BytesMut::from));
+        let (race, body) = (AddressRace::new(to), body.map(BytesMut::from));
         self.client.send(Command::Send(id, Box::new(Pending { race, head, body, events: sender })));
         let (body, trailers) = (Vec::new(), Fields::new());
         Exchange { id, head: None, body, trailers, is_complete: false, events }

@@ -23,7 +23,7 @@ impl Digest {
     pub(super) fn of(parts: &[&[u8]]) -> Self {
         let mut digest = Blake2s256::new();
         for part in parts {
-            digest.update(crate::basics::varint::wide(part.len()).to_le_bytes());
+            digest.update(crate::basics::varint::to_u64(part.len()).to_le_bytes());
             digest.update(part);
         }
         Self(digest.finalize().into())
@@ -195,7 +195,7 @@ impl<W> Passwords<W> {
         let used = self.usage.get(&check.rule).copied().unwrap_or_default();
         let tenant = check.tenant.clone();
         let has_capacity = self.pending.len() < CHECKS_MAX
-            && tenant.as_ref().is_none_or(|name| self.tenants.of(name) < TENANT_CHECKS_MAX);
+            && tenant.as_ref().is_none_or(|name| self.tenants.amount_of(name) < TENANT_CHECKS_MAX);
         let checks_max = if has_capacity { RULE_CHECKS_MAX } else { 1 };
         if used.requests >= RULE_REQUESTS_MAX || is_new && used.checks >= checks_max {
             return Progress::Decided(Err(Reason::Overloaded));
@@ -322,7 +322,7 @@ mod tests {
         }
         assert_eq!(queued(&mut all, (0..70).map(|it| (100, it))), RULE_CHECKS_MAX);
         all.expire(Instant::ZERO + TIMEOUT);
-        assert_eq!(all.tenants.holders(), 0);
+        assert_eq!(all.tenants.holder_count(), 0);
     }
 
     #[test]

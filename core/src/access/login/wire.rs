@@ -3,7 +3,7 @@
 use super::{Identity, query};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
-use crate::protocols::http1::rules::{self, IDENTITY};
+use crate::protocols::http1::rules::{self, IDENTITY_HEADER};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Announces in the response to a tunnel's handshake that the node supports login.
@@ -26,12 +26,12 @@ pub(crate) fn write_identity(fields: &mut Fields, user: &Identity) {
         .chain(user.may_lack_groups().then_some(("partial", "1")))
         .chain(user.groups.iter().map(|group| ("group", group.as_str())))
         .chain(user.are_groups_omitted.then_some(("omitted", "1")));
-    fields.push(IDENTITY.as_bytes(), query::encode(parameters).as_bytes());
+    fields.push(IDENTITY_HEADER.as_bytes(), query::encode(parameters).as_bytes());
 }
 
 /// Returns the identity that the entry node has verified, if any.
 pub(crate) fn read_identity(fields: &Fields) -> Option<Identity> {
-    let value = fields.only(IDENTITY)?;
+    let value = fields.single_value(IDENTITY_HEADER)?;
     Some(Identity {
         subject: query::only(value, "sub").filter(|subject| !subject.is_empty())?,
         email: query::only(value, "email"),

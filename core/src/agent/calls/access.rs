@@ -116,8 +116,8 @@ fn check_password(
     users: &Users,
     head: &mut RequestHead,
 ) -> Result<Option<Box<PasswordCheck>>, Refused> {
-    let [own, usual] =
-        [rules::AUTHORIZATION, AUTHORIZATION].map(|name| basic_credentials(&head.fields, name));
+    let [own, usual] = [rules::PICO_AUTHORIZATION_HEADER, AUTHORIZATION]
+        .map(|name| basic_credentials(&head.fields, name));
     let find = |text: &Vec<u8>| look_up(users, text, &rule.endpoint);
     // A client can still send the password of a server that no longer requires one.
     let found = own.as_ref().map(find).filter(|found| !matches!(found, Lookup::Rejected));
@@ -135,7 +135,7 @@ fn check_password(
 /// Checks a CORS preflight against the rule as if it were the request that it announces, and
 /// removes all headers with which it could act as another request or as a user.
 fn admit_preflight(rule: &Rule, head: &mut RequestHead) -> Result<(), Refused> {
-    let method = head.fields.only("access-control-request-method");
+    let method = head.fields.single_value("access-control-request-method");
     let method = method.and_then(|name| Method::from_bytes(name).ok());
     rule.check_request(head, Some(&method.ok_or((Reason::BadRequest, None))?))?;
     head.fields.retain(|name, _| {
@@ -164,7 +164,7 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
     };
     let request_id = head.fields.get("x-request-id").map(text).unwrap_or_default();
     let mut reply = answer::error_with_message(reason, &message, &request_id);
-    reply.0.fields.push(rules::ERROR.as_bytes(), reason.codes().code.as_bytes());
+    reply.0.fields.push(rules::ERROR_HEADER.as_bytes(), reason.codes().code.as_bytes());
     wire::mark(&mut reply.0.fields, allow.groups());
     Err(Denial::Reply(Box::new(reply), Some(reason)))
 }
@@ -174,7 +174,7 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
 /// The entry node normally sends the client's address in a header. Version 0.1.0 nodes omit it for
 /// a client behind a trusted proxy, so any address in `X-Forwarded-For` could then be the client.
 fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
-    let reported = fields.get(rules::CLIENT).map(|client| Vec::from([address(client)]));
+    let reported = fields.get(rules::CLIENT_IP_HEADER).map(|client| Vec::from([address(client)]));
     reported.unwrap_or_else(|| {
         let forwarded =
             fields.all("x-forwarded-for").flat_map(|part| part.split(|byte| *byte == b','));
@@ -198,7 +198,7 @@ pub(super) fn refusal(
     if let Some((name, value)) = hint {
         head.fields.set(name.as_bytes(), value.as_bytes());
     }
-    head.fields.push(rules::ERROR.as_bytes(), reason.codes().code.as_bytes());
+    head.fields.push(rules::ERROR_HEADER.as_bytes(), reason.codes().code.as_bytes());
     (head, bytes)
 }
 

@@ -16,7 +16,7 @@ use crate::agent::services::Route;
 use crate::basics::id::{ConnId, StreamId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::head::{RequestHead, text};
@@ -43,7 +43,7 @@ impl Callers<'_> {
         // The body of an upgrade request must be buffered, so ignore the upgrade if the body
         // exceeds `replay_bytes`. Real clients do not send such requests.
         let offers = !end && head.fields.get("upgrade").is_some();
-        let upgrade = offers.then(|| narrow(framing::upgrade_body_length(&head.fields)));
+        let upgrade = offers.then(|| to_usize(framing::upgrade_body_length(&head.fields)));
         let upgrade = upgrade.filter(|body| *body <= self.io.limits.replay_bytes);
         let client = heads::connection(&head);
         let selected = listener.routes.select(&head);
@@ -52,10 +52,11 @@ impl Callers<'_> {
         let peer = backend.in_process.map(|_| client_address(&head));
         let is_tcp = listener.tcp.is_some();
         let is_withdrawn = is_tcp && listener.withdrawn;
-        let is_match = TransportProtocol::of(&head) == listener.tcp.map(TcpOptions::transport)
+        let is_match = TransportProtocol::from_request(&head)
+            == listener.tcp.map(TcpOptions::transport)
             && (!is_tcp || upgrade == Some(0));
         let resumes = is_tcp && crate::protocols::resume::is_attempt(&head);
-        let defers_end = !end && head.fields.get(rules::DUPLEX).is_none();
+        let defers_end = !end && head.fields.get(rules::DUPLEX_HEADER).is_none();
         let allowed = match &listener.rule {
             Some(rule) => access::admit(rule, &mut head, end, self.io.unix_time()),
             None => Ok(Admitted::default()),
@@ -184,7 +185,7 @@ impl Callers<'_> {
         record.path = if self.calls.log_queries { text(head.target()) } else { call::path(head) };
         if tcp::call::is_request(head) {
             record.path = tcp::call::addresses(head).source.to_string();
-            record.is_udp = TransportProtocol::of(head) == Some(TransportProtocol::Udp);
+            record.is_udp = TransportProtocol::from_request(head) == Some(TransportProtocol::Udp);
         }
         record
     }
@@ -203,7 +204,7 @@ impl Callers<'_> {
         let end = is_head || bytes.is_empty();
         if let Some(record) = &mut call.record {
             record.status = head.status.as_u16();
-            record.bytes_out = if end { 0 } else { wide(bytes.len()) };
+            record.bytes_out = if end { 0 } else { to_u64(bytes.len()) };
             record.refused_by = reason.map(|_| "access".into());
         }
         let request_complete = call.request.is_complete();

@@ -44,7 +44,7 @@ pub(super) fn prepare_replay(head: &mut RequestHead, backend: &Backend) {
 #[inline]
 fn strip(fields: &mut Fields, upgrade: bool) {
     let trailers = rules::keeps_trailers(fields);
-    rules::strip(fields, upgrade, rules::is_pico);
+    rules::strip_fields(fields, upgrade, rules::is_pico_header);
     if trailers {
         rules::accept_trailers(fields);
     }
@@ -62,6 +62,6 @@ fn forward_as_local(fields: &mut Fields, host: &str, tls: bool) {
 /// Returns the ID of the client's connection, if the request uses connection-bound authentication
 /// such as NTLM.
 pub(super) fn connection(head: &RequestHead) -> Option<u64> {
-    let text = head.fields.get(rules::CONNECTION)?;
+    let text = head.fields.get(rules::CONNECTION_ID_HEADER)?;
     u64::from_str_radix(core::str::from_utf8(text).ok()?, 16).ok()
 }

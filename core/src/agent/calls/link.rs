@@ -121,7 +121,7 @@ fn is_forged(head: &RequestHead, cors_preflight: bool) -> bool {
     let is_json = |kind: &[u8]| kind.starts_with(b"application/json");
     // Browsers send these requests only after the service has approved a preflight.
     let needs_preflight =
-        head.method != Method::POST || fields.only("content-type").is_some_and(is_json);
+        head.method != Method::POST || fields.single_value("content-type").is_some_and(is_json);
     let is_harmless = head.method.is_safe() || cors_preflight && needs_preflight;
     (fields.get("upgrade").is_some() || !is_harmless) && !is_same_origin(fields)
 }

@@ -37,7 +37,7 @@ use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::interface::host::Fault;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume::ResumeReason;
@@ -235,7 +235,7 @@ impl Calls {
             end.on_received(io.now(), count, &io.limits);
         }
         if let Some(record) = call.record.as_mut().filter(|_| !call.is_resumable) {
-            record.bytes_in = record.bytes_in.saturating_add(wide(count));
+            record.bytes_in = record.bytes_in.saturating_add(to_u64(count));
         }
         Some(call)
     }
@@ -243,8 +243,8 @@ impl Calls {
     /// Adds the bytes of a resumable connection to the access log record of its current call.
     pub(super) fn count_payload(&mut self, id: Option<CallId>, received: usize, sent: usize) {
         if let Some(record) = id.and_then(|id| self.get_mut(id)?.record.as_mut()) {
-            record.bytes_in = record.bytes_in.saturating_add(wide(received));
-            record.bytes_out = record.bytes_out.saturating_add(wide(sent));
+            record.bytes_in = record.bytes_in.saturating_add(to_u64(received));
+            record.bytes_out = record.bytes_out.saturating_add(to_u64(sent));
         }
     }
 
@@ -322,7 +322,7 @@ impl Call {
 
     /// Counts transferred body bytes, and returns the call's tunnel after every `BUSY_BYTES`.
     fn count_body(&mut self, count: usize) -> Option<ConnId> {
-        self.moved = self.moved.saturating_add(wide(count));
+        self.moved = self.moved.saturating_add(to_u64(count));
         if self.moved < BUSY_BYTES {
             return None;
         }

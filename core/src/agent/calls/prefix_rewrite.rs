@@ -24,7 +24,8 @@ impl PrefixRewrite {
         let fields = &head.fields;
         let host = fields.get("x-forwarded-host").or_else(|| fields.get("host"));
         // A node removes this header unless a trusted proxy has sent it.
-        let outer = fields.only("x-forwarded-prefix").filter(|outer| outer.starts_with(b"/"));
+        let outer =
+            fields.single_value("x-forwarded-prefix").filter(|outer| outer.starts_with(b"/"));
         let outer = outer.map_or(&[][..], |outer| outer.strip_suffix(b"/").unwrap_or(outer));
         Self {
             prefix: prefix.clone(),

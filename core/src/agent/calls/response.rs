@@ -10,7 +10,7 @@ use crate::agent::io::Timer;
 use crate::agent::uplinks::Uplinks;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::{Cause, Defect, rules};
 use crate::protocols::rpc::{self, StreamEvent};
@@ -53,7 +53,11 @@ impl Callers<'_> {
         }
         // The response for a resumable connection is the agent's own, and contains the ticket.
         if !call.is_resumable {
-            rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
+            rules::strip_fields(
+                &mut head.fields,
+                rules::upgrades(head.status),
+                rules::is_pico_header,
+            );
         }
         // The restrictions below take precedence, so that a rule cannot publish a private page.
         if let (Some(rules), false) = (&self.listeners.backend(call.route.backend).headers, interim)
@@ -105,7 +109,7 @@ impl Callers<'_> {
     pub(crate) fn data(&mut self, id: CallId, bytes: BytesMut, end: bool) -> bool {
         let Some(call) = self.calls.all.get_mut(id.0) else { return true };
         if let Some(record) = call.record.as_mut().filter(|_| !call.is_resumable) {
-            record.bytes_out = record.bytes_out.saturating_add(wide(bytes.len()));
+            record.bytes_out = record.bytes_out.saturating_add(to_u64(bytes.len()));
         }
         if let (Some(tap), Some(recorder)) = (&mut call.tap, &mut self.calls.recorder) {
             recorder.data(tap, self.io.now(), Direction::Response, (&bytes, end));

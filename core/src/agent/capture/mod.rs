@@ -12,7 +12,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::head::{Fields, ResponseHead};
@@ -162,7 +162,7 @@ impl Recorder {
         self.capacity -= if is_exempt { 0 } else { 2 * kept.len() };
         let body = self.body(tap, direction);
         body.bytes.extend_from_slice(kept);
-        body.size = body.size.saturating_add(wide(bytes.len()));
+        body.size = body.size.saturating_add(to_u64(bytes.len()));
         body.truncated |= truncated;
         body.ended = end.then_some(now);
     }

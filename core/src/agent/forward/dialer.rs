@@ -7,7 +7,7 @@ use crate::basics::id::{ConnId, QueryId};
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::interface::host::race::{ATTEMPT_DELAY, Race};
+use crate::interface::host::race::{ATTEMPT_DELAY, AddressRace};
 use crate::interface::host::{Action, Event, Fault, Transport};
 use crate::protocols::resume::handshake::Ticket;
 
@@ -28,7 +28,7 @@ pub(super) struct Dialer {
     stage: Stage,
     /// The deadline of the current stage. Parallel attempts share the deadline of the latest one.
     due: Instant,
-    race: Race,
+    race: AddressRace,
     /// The handshakes in progress, oldest first.
     handshakes: Vec<Handshake>,
     /// The latest failure of an opening handshake, which is more informative than a failed dial.
@@ -58,7 +58,7 @@ impl Dialer {
             heard_at: Instant::ZERO,
             stage: Stage::Idle,
             due: Instant::ZERO,
-            race: Race::new(&[]),
+            race: AddressRace::new(&[]),
             handshakes: Vec::new(),
             failure: None,
         }
@@ -86,7 +86,7 @@ impl Dialer {
             Ok(addresses) if addresses.is_empty() => self.end(Fault::NoSuchHost),
             Ok(mut addresses) => {
                 addresses.sort_by_key(|address| Some(*address) != io.preferred);
-                self.race = Race::new(&addresses);
+                self.race = AddressRace::new(&addresses);
                 self.race.truncate(ADDRESSES_MAX);
                 self.try_next(io);
             }

@@ -11,7 +11,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::Event;
 use crate::protocols::head::Fields;
 use crate::protocols::resume::ResumeReason;
-use crate::protocols::resume::handshake::{Age, Grant, PATH_SUFFIX, Request, Ticket};
+use crate::protocols::resume::handshake::{DurationHeader, Grant, PATH_SUFFIX, Request, Ticket};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent, Refusal};
 use crate::protocols::ws;
@@ -57,7 +57,7 @@ impl Handshake {
         fields.push(b"x-pico-endpoint", tcp::NO_ENDPOINT.as_bytes());
         ticket.map_or(Request::New, |it| Request::Resume(it, number)).write(&mut fields);
         if ticket.is_some() {
-            Age::Silence.write(now.since(heard_at), &mut fields);
+            DurationHeader::Silence.write(now.since(heard_at), &mut fields);
         }
         if let Some(token) = &options.token {
             fields.push(b"Authorization", format!("Bearer {}", token.0).as_bytes());

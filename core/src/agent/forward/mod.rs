@@ -15,7 +15,7 @@ use crate::agent::{Proxy, Server};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::{Fault, Transport};
-use crate::protocols::resume::{Budget, REFUSALS};
+use crate::protocols::resume::{FINAL_REFUSALS, MemoryBudget};
 use crate::protocols::tunnel::Refusal;
 use crate::routing::EndpointId;
 
@@ -35,7 +35,7 @@ pub struct Options {
     /// How long open connections may continue after [`Message::Drain`].
     pub grace: Duration,
     /// The memory for the buffers of resumable connections, which forwarders can share.
-    pub budget: Budget,
+    pub budget: MemoryBudget,
 }
 
 /// A control message for a [`Forwarder`].
@@ -124,7 +124,8 @@ impl Failure {
     /// Returns whether every node would refuse the same request.
     fn is_final_refusal(&self) -> bool {
         let refusal = self.refusal().filter(Refusal::is_from_node);
-        refusal.is_some_and(|it| REFUSALS.iter().any(|reason| it.code() == reason.codes().code))
+        refusal
+            .is_some_and(|it| FINAL_REFUSALS.iter().any(|reason| it.code() == reason.codes().code))
     }
 
     fn refusal(&self) -> Option<Refusal> {

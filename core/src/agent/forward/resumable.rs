@@ -10,10 +10,10 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::interface::host::Event;
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::resume::{self, End, Machine, ResumeReason, Role};
+use crate::protocols::resume::{self, CloseReason, Machine, ResumeReason, Role};
 use crate::protocols::tcp::{Action, Stream};
 
 /// The forwarder's end of a resumable connection. A silent WebSocket stays open until another one
@@ -73,7 +73,7 @@ impl Resumable {
                 if let (Some(suspension), Event::Received(_)) = (&mut self.suspension, &event) {
                     suspension.denied_at = None;
                 }
-                stream.event(io.now(), event);
+                stream.on_socket_event(io.now(), event);
             }
             _ => self.dialer.event(io, conn, event),
         }
@@ -85,8 +85,12 @@ impl Resumable {
         self.dialer.tick(io);
         match &self.stage {
             Stage::Waiting(at) if *at <= io.now() => {
-                self.machine.challenge();
-                self.dialer.start(io, self.machine.slack(), self.machine.heard_at());
+                self.machine.on_resume_attempt();
+                self.dialer.start(
+                    io,
+                    self.machine.timeout_margin(),
+                    self.machine.last_received_at(),
+                );
                 self.stage = Stage::Running;
             }
             Stage::Closing(until) if *until <= io.now() => self.drop_socket(io),
@@ -110,7 +114,7 @@ impl Resumable {
             self.machine.written(now, count);
         }
         let Action::Data { bytes, end } = action else { return 0 };
-        let count = wide(bytes.len());
+        let count = to_u64(bytes.len());
         self.machine.send(now, bytes, end);
         count
     }
@@ -152,8 +156,8 @@ impl Resumable {
                     return Some(Ok(Action::Data { bytes, end }));
                 }
                 Some(resume::Action::Read(count)) => return Some(Ok(Action::Written(count))),
-                Some(resume::Action::Closed(End::Complete)) => self.close(io, None),
-                Some(resume::Action::Closed(End::Reset(reason))) => {
+                Some(resume::Action::Closed(CloseReason::Complete)) => self.close(io, None),
+                Some(resume::Action::Closed(CloseReason::Reset(reason))) => {
                     let reason = if ResumeReason::Idle.matches(reason) {
                         Reason::IdleTimeout
                     } else {
@@ -161,7 +165,7 @@ impl Resumable {
                     };
                     return Some(Err(Failure::Reset(reason)));
                 }
-                Some(resume::Action::Closed(End::Expired)) => {
+                Some(resume::Action::Closed(CloseReason::Expired)) => {
                     let last = self.suspension.take().map_or(SILENT, |it| it.failure);
                     return Some(Err(Failure::NotResumed(Box::new(last))));
                 }
@@ -215,7 +219,7 @@ impl Resumable {
     }
 
     pub(super) fn unacknowledged(&self) -> usize {
-        self.machine.unacknowledged()
+        self.machine.unacknowledged_bytes()
     }
 
     pub(super) const fn is_closed(&self) -> bool {
@@ -234,7 +238,7 @@ impl Resumable {
             }
             _ if matches!(self.stage, Stage::Closing(_)) => {}
             Action::Data { bytes, end } => {
-                stream.credit(io.now(), bytes.len());
+                stream.add_credit(io.now(), bytes.len());
                 self.machine.receive(io.now(), bytes, end);
             }
             Action::Written(count) => self.machine.credit(count),
@@ -310,7 +314,7 @@ impl Resumable {
             let delay = BACKOFF.delay(suspension.attempts) / 128 * (64 + io.rng.next_u32() % 64);
             suspension.attempts = suspension.attempts.saturating_add(1);
             // Another attempt would reset the call whose 101 is still on its way.
-            let overdue_at = self.dialer.overdue_at().map(|at| at + self.machine.slack());
+            let overdue_at = self.dialer.overdue_at().map(|at| at + self.machine.timeout_margin());
             self.stage = Stage::Waiting((io.now() + delay).max(overdue_at.unwrap_or_default()));
         } else if let Some(ended) = self.suspension.take_if(|_| !self.machine.is_suspended()) {
             io.reports.push_back(Report::Resumed(self.peer, io.now().since(ended.since)));
@@ -335,7 +339,7 @@ impl Resumable {
     }
 
     fn adopt(&mut self, io: &Io, Opened { conn, mut stream, .. }: Opened) {
-        stream.credit(io.now(), io.limits.window_bytes);
+        stream.add_credit(io.now(), io.limits.window_bytes);
         // The second window lets a full read leave in one record.
         self.machine.credit(io.limits.window_bytes.saturating_mul(2));
         self.socket = Some((conn, stream));

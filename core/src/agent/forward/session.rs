@@ -51,8 +51,8 @@ impl Session {
     /// Handles an event on either socket.
     pub(super) fn event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
         match (&mut self.client, &mut self.server) {
-            (Some((own, stream)), _) if *own == conn => stream.event(io.now(), event),
-            (_, Server::Open(_, stream)) => stream.event(io.now(), event),
+            (Some((own, stream)), _) if *own == conn => stream.on_socket_event(io.now(), event),
+            (_, Server::Open(_, stream)) => stream.on_socket_event(io.now(), event),
             (_, Server::Dialing(dialer)) => dialer.event(io, conn, event),
             (_, Server::Resumable(server)) => server.event(io, conn, event),
             (_, Server::Closed) => debug_assert!(false, "{conn:?} is closed"),
@@ -214,12 +214,12 @@ impl Session {
             let server = Resumable::new(io, (self.id, self.outcome.peer), grant, opened);
             Server::Resumable(Box::new(server))
         } else {
-            opened.stream.credit(now, window);
+            opened.stream.add_credit(now, window);
             Server::Open(opened.conn, Box::new(opened.stream))
         };
         if let Some((_, client)) = &mut self.client {
             client.open(now);
-            client.credit(now, window);
+            client.add_credit(now, window);
         }
         io.reports.push_back(Report::Opened(self.outcome.peer));
     }
@@ -234,7 +234,7 @@ fn relay(io: &mut Io, conn: ConnId, action: Action, other: Option<&mut Stream>) 
             other.send(io.now(), bytes, end);
             return count;
         }
-        (Action::Written(count), Some(other)) => other.credit(io.now(), count),
+        (Action::Written(count), Some(other)) => other.add_credit(io.now(), count),
         (Action::Finish, _) => io.finish(conn),
         (Action::Data { .. } | Action::Written(_), None) => {}
         (Action::Reset(_) | Action::Closed, _) => debug_assert!(false, "the caller handles these"),

@@ -6,7 +6,9 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::event::{ConnectionChange, Event};
 use crate::protocols::resume::handshake::Grant;
-use crate::protocols::resume::{self, Action, Budget, End, Machine, ResumeReason, Role};
+use crate::protocols::resume::{
+    self, Action, CloseReason, Machine, MemoryBudget, ResumeReason, Role,
+};
 use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::{self, Stream};
 use bytes::BytesMut;
@@ -35,7 +37,7 @@ impl Session {
         now: Instant,
         grant: Grant,
         (listener, client): (ListenerKey, SocketAddr),
-        budget: &Budget,
+        budget: &MemoryBudget,
     ) -> Self {
         let machine = Machine::new(now, Role::Agent, grant.timeout, budget);
         Self {
@@ -127,7 +129,7 @@ impl Session {
                     cx.calls.count_payload(call, bytes.len(), 0);
                     stream.send(now, bytes, end);
                 }
-                (Action::Read(count), _) => stream.credit(now, count),
+                (Action::Read(count), _) => stream.add_credit(now, count),
                 (Action::Closed(end), _) => {
                     self.end(cx, call, stream, end);
                     return true;
@@ -146,19 +148,25 @@ impl Session {
         false
     }
 
-    fn end(&self, cx: &mut Callers<'_>, call: Option<CallId>, stream: &mut Stream, end: End) {
-        if end == End::Expired {
+    fn end(
+        &self,
+        cx: &mut Callers<'_>,
+        call: Option<CallId>,
+        stream: &mut Stream,
+        end: CloseReason,
+    ) {
+        if end == CloseReason::Expired {
             self.report(cx, ConnectionChange::Expired);
         }
-        if end != End::Complete {
+        if end != CloseReason::Complete {
             stream.reset(cx.io.now(), Reason::Canceled);
         }
         let Some(id) = call else { return };
         match end {
-            End::Complete if self.has_call_ended => _ = cx.data(id, BytesMut::new(), true),
-            End::Reset(Reason::ServiceReset) => cx.service_reset(id),
-            End::Reset(reason) if resume::is_final(reason) => cx.reset(id, reason, true),
-            End::Complete | End::Reset(_) | End::Expired => {
+            CloseReason::Complete if self.has_call_ended => _ = cx.data(id, BytesMut::new(), true),
+            CloseReason::Reset(Reason::ServiceReset) => cx.service_reset(id),
+            CloseReason::Reset(reason) if resume::is_final(reason) => cx.reset(id, reason, true),
+            CloseReason::Complete | CloseReason::Reset(_) | CloseReason::Expired => {
                 cx.reset(id, ResumeReason::Gone.to_wire(), true);
             }
         }

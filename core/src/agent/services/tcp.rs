@@ -16,7 +16,7 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Event, Fault};
 use crate::protocols::proxy_protocol::{Addresses, encode_v1, encode_v2};
 use crate::protocols::resume::handshake::{Digest, Grant, Request, Ticket};
-use crate::protocols::resume::{Budget, ResumeReason};
+use crate::protocols::resume::{MemoryBudget, ResumeReason};
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::tcp::{self, Stream};
@@ -29,7 +29,7 @@ pub(super) struct Tcp {
     tickets: SortedMap<Digest, ConnId>,
     /// The connections whose forwarders have closed a working socket, with their addresses.
     departed: SortedMap<ConnId, IpAddr>,
-    budget: Budget,
+    budget: MemoryBudget,
     resume_timeout: Duration,
 }
 
@@ -95,7 +95,7 @@ impl Tcp {
         for conn in own.map(|(conn, _)| *conn).collect::<Vec<_>>() {
             self.departed.remove(&conn);
             if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
-                session.machine.hurry(io.now());
+                session.machine.shorten_suspension(io.now());
                 io.mark(conn);
             }
         }
@@ -209,7 +209,7 @@ impl Tcp {
                     cx.listeners.set_unreachable(cx.io, route.backend, fault);
                 }
                 cx.io.set_lost(conn, fault);
-                stream.event(cx.io.now(), Event::Lost(fault));
+                stream.on_socket_event(cx.io.now(), Event::Lost(fault));
                 self.poll(cx, conn);
             }
             (Change::Timeout, None) => self.on_dial_failed(cx, conn, Fault::TimedOut),
@@ -326,7 +326,7 @@ impl Conn {
         &mut self,
         cx: &mut Callers<'_>,
         timeout: Duration,
-        budget: &Budget,
+        budget: &MemoryBudget,
     ) -> Option<Digest> {
         let call = cx.calls.get_mut(self.call?)?;
         let head = call.request.head().filter(|head| Request::read(&head.fields).is_some())?;
@@ -365,7 +365,7 @@ impl Conn {
         if let Some(session) = &mut self.session {
             return session.accept(cx, id);
         }
-        stream.credit(now, call.request.credit());
+        stream.add_credit(now, call.request.credit());
         call.request.accept_upgrade(|event| send(stream, now, event));
         cx.response(id, tcp::call::response(self.transport), false);
     }
@@ -379,7 +379,7 @@ fn udp_route(cx: &mut Callers<'_>, call: Option<CallId>) -> Option<Route> {
 fn send(stream: &mut Stream, now: Instant, event: StreamEvent) {
     match event {
         StreamEvent::Data { bytes, end } => stream.send(now, bytes, end),
-        StreamEvent::Credit(count) => stream.credit(now, count),
+        StreamEvent::Credit(count) => stream.add_credit(now, count),
         StreamEvent::Reset(reset) => stream.reset(now, reset.reason),
         StreamEvent::Request { .. } | StreamEvent::Response { .. } | StreamEvent::Trailers(_) => {
             debug_assert!(false, "a raw stream carries only data");
@@ -387,4 +387,4 @@ fn send(stream: &mut Stream, now: Instant, event: StreamEvent) {
     }
 }
 
-impl_connection!(Conn, stream: Stream, event);
+impl_connection!(Conn, stream: Stream, on_socket_event);

@@ -149,7 +149,7 @@ impl AccessView {
             (true, true) => Protection::Exclusive,
             (true, false) => Protection::Password,
             (false, true) => Protection::Yield,
-            (false, false) => Protection::Unstated,
+            (false, false) => Protection::Unspecified,
         }
     }
 }

@@ -8,7 +8,7 @@ use crate::agent::names::{Resolved, Waiter};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::Fault;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 
@@ -99,7 +99,7 @@ impl Tunnels {
                 && !group.all().any(|one| one.conn().is_some() && one.dialed == Some(*to))
         };
         let free: Vec<_> = all.iter().enumerate().filter(|(_, to)| is_free(to)).collect();
-        let pick = if free.len() > 1 { narrow(io.rng.below(wide(free.len()))) } else { 0 };
+        let pick = if free.len() > 1 { to_usize(io.rng.below(to_u64(free.len()))) } else { 0 };
         let current = all.iter().position(|to| registration.dialed == Some(*to));
         let next = current.unwrap_or(registration.first).wrapping_add(1);
         self.get_mut(at).first = free.get(pick).map_or(next, |(index, _)| *index);

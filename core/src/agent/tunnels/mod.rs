@@ -30,7 +30,7 @@ use crate::interface::event::Event;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::head::Fields;
-use crate::protocols::protection::{LOGIN_UNSUPPORTED, REPORTS};
+use crate::protocols::protection::{ACCESS_REPORTS_HEADER, LOGIN_UNSUPPORTED};
 use crate::protocols::tunnel::Refusal;
 use crate::protocols::{rpc, tcp};
 use crate::routing::EndpointId;
@@ -272,7 +272,7 @@ impl Tunnels {
         let Group { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
         access.protection(self.password_wins).write(&mut more);
         if self.report_access {
-            more.push(REPORTS.as_bytes(), b"1");
+            more.push(ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
         if let instance @ Some(_) = self.instance {
             Introduction { instance, outage: outage.report(io.now()) }.write(&mut more);
@@ -360,7 +360,11 @@ impl Tunnels {
             self.get_mut(at).extra = false;
         }
         if self.report_access {
-            self.group_mut(at).access.open(conn, instance, answer.get(REPORTS).is_some());
+            self.group_mut(at).access.open(
+                conn,
+                instance,
+                answer.get(ACCESS_REPORTS_HEADER).is_some(),
+            );
         }
         self.uplinks.open(io, conn);
     }

@@ -67,7 +67,7 @@ pub enum TlsError {
     #[error("no TLS version, cipher suite or ALPN protocol in common with the peer")]
     Incompatible,
     /// The peer aborted the handshake with this alert (RFC 8446, section 6).
-    #[error("the peer rejected the handshake: {}", alert(*.0))]
+    #[error("the peer rejected the handshake: {}", describe_tls_alert(*.0))]
     Refused(u8),
     /// The peer's data is not TLS, or was modified in transit.
     #[error("the peer's data is not TLS, or was modified in transit")]
@@ -75,7 +75,7 @@ pub enum TlsError {
 }
 
 /// Describes the TLS alerts that point to a configuration problem.
-const fn alert(code: u8) -> &'static str {
+const fn describe_tls_alert(code: u8) -> &'static str {
     match code {
         40 => "no acceptable security parameters (handshake_failure)",
         42 | 43 | 46 => "our certificate is invalid or unsupported",

@@ -11,7 +11,7 @@ pub enum ProxyError {
     #[error("the proxy responded with status {0}{hint}", hint = hint(*.0))]
     Status(u16),
     /// The proxy requires authentication, or rejected the credentials (status 407).
-    #[error("{}", unauthorized(*.offered, *.shown))]
+    #[error("{}", unauthorized_message(*.offered, *.shown))]
     Unauthorized {
         /// The authentication schemes that the proxy offers.
         offered: AuthSchemes,
@@ -22,7 +22,7 @@ pub enum ProxyError {
     #[error("the proxy's response is not HTTP or is too long")]
     Broken,
     /// The TLS handshake or session with the proxy itself failed.
-    #[error("TLS with the proxy failed: {0}{http}", http = speaks_http(*.0))]
+    #[error("TLS with the proxy failed: {0}{http}", http = plaintext_proxy_hint(*.0))]
     Tls(TlsError),
     /// The proxy closed the connection without responding.
     #[error("the proxy closed the connection without responding")]
@@ -60,7 +60,7 @@ impl AuthSchemes {
     }
 }
 
-fn unauthorized(offered: AuthSchemes, shown: bool) -> String {
+fn unauthorized_message(offered: AuthSchemes, shown: bool) -> String {
     let names = offered.names();
     let by = if names.is_empty() { "an unknown scheme".into() } else { names.join(", ") };
     match (names.contains(&"Basic"), shown) {
@@ -73,7 +73,7 @@ fn unauthorized(offered: AuthSchemes, shown: bool) -> String {
 }
 
 /// Returns advice for a common mistake: an `https://` URL for a proxy that does not use TLS.
-const fn speaks_http(why: TlsError) -> &'static str {
+const fn plaintext_proxy_hint(why: TlsError) -> &'static str {
     if matches!(why, TlsError::Clear) { "; use http:// in the proxy URL" } else { "" }
 }
 

@@ -6,7 +6,7 @@ use super::seal::{self, DecryptError, Opened};
 use super::wire::{self, COUNTER_MAX, Envelope, Message, Messages, StateUpdate};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::interface::host::DATAGRAM_MAX;
 
 /// The sender of a packet.
@@ -77,7 +77,7 @@ impl Machine {
         };
         let Some((instance, messages)) = opened else { return };
         self.counts.received += 1;
-        self.counts.received_bytes += wide(length);
+        self.counts.received_bytes += to_u64(length);
         let source = Source { instance, addr: Some(from), ours };
         let mut reply = self.packet(instance, Some(from));
         if self.members.get(instance).is_some_and(|known| known.member.addr == from) {
@@ -357,7 +357,7 @@ impl Machine {
             None => bytes.freeze(),
         };
         self.counts.sent += 1;
-        self.counts.sent_bytes += wide(bytes.len());
+        self.counts.sent_bytes += to_u64(bytes.len());
         self.act(Action::Datagram { to, bytes });
     }
 

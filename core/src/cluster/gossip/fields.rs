@@ -28,7 +28,7 @@ pub(super) trait Put: BufMut + Sized {
     }
 
     fn text(&mut self, text: &str) -> &mut Self {
-        varint::put_text(self, text.as_bytes());
+        varint::put_length_prefixed(self, text.as_bytes());
         self
     }
 
@@ -56,7 +56,7 @@ pub(super) trait Put: BufMut + Sized {
 impl Put for BytesMut {}
 
 pub(super) fn long(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
-    Ok(u64::from_be_bytes(from.array()?))
+    Ok(u64::from_be_bytes(from.read_array()?))
 }
 
 pub(super) fn instance_id_or_any(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
@@ -70,22 +70,22 @@ pub(super) fn instance_id(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed
 
 /// Reads a monotonic counter, and rejects values so large that incrementing could overflow.
 pub(super) fn counter(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
-    let number = from.number()?;
+    let number = from.read_varint()?;
     if number < COUNTER_MAX { Ok(number) } else { Err(Malformed) }
 }
 
 pub(super) fn state(from: &mut Cursor<'_>) -> Result<State, Malformed> {
-    let byte = from.byte()?;
+    let byte = from.read_u8()?;
     State::ALL.into_iter().find(|state| state.byte() == byte).ok_or(Malformed)
 }
 
 pub(super) fn address(from: &mut Cursor<'_>) -> Result<SocketAddr, Malformed> {
-    let ip = match from.byte()? {
-        4 => IpAddr::V4(Ipv4Addr::from(from.array::<4>()?)),
-        6 => IpAddr::V6(Ipv6Addr::from(from.array::<16>()?)),
+    let ip = match from.read_u8()? {
+        4 => IpAddr::V4(Ipv4Addr::from(from.read_array::<4>()?)),
+        6 => IpAddr::V6(Ipv6Addr::from(from.read_array::<16>()?)),
         _ => return Err(Malformed),
     };
-    let port = u16::from_be_bytes(from.array::<2>()?);
+    let port = u16::from_be_bytes(from.read_array::<2>()?);
     if ip.is_unspecified() || ip.is_multicast() || port == 0 {
         return Err(Malformed);
     }
@@ -99,12 +99,12 @@ pub(super) fn member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
         incarnation: counter(from)?,
         state: state(from)?,
         addr: address(from)?,
-        versions: (from.byte()?, from.byte()?),
+        versions: (from.read_u8()?, from.read_u8()?),
         id: NodeId::parse(from.text()?)?,
         notes: Vec::new(),
     };
     while !from.is_empty() {
-        let key = from.byte()?;
+        let key = from.read_u8()?;
         let value = core::str::from_utf8(from.text()?).map_err(|_| Malformed)?;
         if member.notes.len() == METADATA_MAX || value.len() > METADATA_BYTES_MAX {
             return Err(Malformed);
@@ -117,7 +117,7 @@ pub(super) fn member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
 pub(super) fn ops(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     let mut ops = Vec::new();
     while !from.is_empty() {
-        let weight = from.byte()?;
+        let weight = from.read_u8()?;
         ops.push(Op { weight, endpoint: endpoint(from.text()?)? });
     }
     Ok(ops)

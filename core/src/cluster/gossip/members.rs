@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 
 /// The membership table, which holds every known member except this node.
 ///
@@ -302,7 +302,7 @@ impl Members {
 
 /// Returns a random index below `places`, or 0 if `places` is 0.
 pub(super) fn random_index(rng: &mut Rng, places: usize) -> usize {
-    narrow(rng.below(wide(places)))
+    to_usize(rng.below(to_u64(places)))
 }
 
 /// The maximum size of the membership table.

@@ -41,9 +41,9 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     let mut name = Vec::new();
     let mut rest = Vec::new();
     while !from.is_empty() {
-        let mark = from.byte()?;
+        let mark = from.read_u8()?;
         let shared = usize::from(mark & !MARK);
-        let weight = if mark & MARK == 0 { DEFAULT_WEIGHT } else { from.byte()? };
+        let weight = if mark & MARK == 0 { DEFAULT_WEIGHT } else { from.read_u8()? };
         if mark & MARK != 0 && weight == DEFAULT_WEIGHT {
             return Err(Malformed);
         }
@@ -53,7 +53,7 @@ pub(super) fn read(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
             if rest.len() > usize::from(MARK) {
                 return Err(Malformed);
             }
-            rest.push(from.byte()?);
+            rest.push(from.read_u8()?);
         }
         if let Some(last) = rest.last_mut() {
             *last &= !MARK;

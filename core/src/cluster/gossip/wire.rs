@@ -188,7 +188,7 @@ impl Envelope<'_> {
 /// Parses the packet header and returns it with an iterator over the messages that follow.
 pub fn open(bytes: &[u8]) -> Result<(Envelope<'_>, Messages<'_>), Malformed> {
     let mut cursor = Cursor::new(bytes);
-    if cursor.byte()? != VERSION {
+    if cursor.read_u8()? != VERSION {
         return Err(Malformed);
     }
     let cluster = core::str::from_utf8(cursor.text()?).map_err(|_| Malformed)?;
@@ -216,7 +216,7 @@ pub fn inside(bytes: &[u8]) -> Result<(InstanceId, Messages<'_>), Malformed> {
 pub(super) fn put_clock(seq: u64, unix_time: UnixTime, out: &mut BytesMut) {
     let mut payload = BytesMut::new();
     payload.number(seq).number(unix_time.as_unix());
-    varint::put_text(out.byte(CLOCK), &payload);
+    varint::put_length_prefixed(out.byte(CLOCK), &payload);
 }
 
 /// An iterator over the messages of a packet. It skips unknown message types, and ends with an
@@ -245,13 +245,13 @@ impl Messages<'_> {
     /// Returns the sequence number and the time of the next message, if it is a valid Clock.
     pub(super) fn clock(&self) -> Option<(u64, UnixTime)> {
         let Self(mut cursor) = self.clone();
-        cursor.byte().ok().filter(|kind| *kind == CLOCK)?;
+        cursor.read_u8().ok().filter(|kind| *kind == CLOCK)?;
         let mut payload = Cursor::new(cursor.text().ok()?);
-        Some((payload.number().ok()?, UnixTime::from_unix(payload.number().ok()?)))
+        Some((payload.read_varint().ok()?, UnixTime::from_unix(payload.read_varint().ok()?)))
     }
 
     fn one(&mut self) -> Result<Option<Message>, Malformed> {
-        let kind = self.0.byte()?;
+        let kind = self.0.read_u8()?;
         let mut payload = Cursor::new(self.0.text()?);
         let message = Message::read(kind, &mut payload)?;
         if message.is_some() {
@@ -276,7 +276,7 @@ impl Message {
                 let payload = out.split_off(start + HEAD);
                 out.truncate(start);
                 out.put_u8(kind);
-                varint::put_text(out, &payload);
+                varint::put_length_prefixed(out, &payload);
             }
         }
     }
@@ -320,14 +320,14 @@ impl Message {
     /// Parses the payload of a message of type `kind`. Returns `None` for an unknown type.
     fn read(kind: u8, from: &mut Cursor<'_>) -> Result<Option<Self>, Malformed> {
         Ok(Some(match kind {
-            1 => Self::Ping { seq: from.number()?, target: instance_id_or_any(from)? },
-            2 => Self::Ack { seq: from.number()? },
+            1 => Self::Ping { seq: from.read_varint()?, target: instance_id_or_any(from)? },
+            2 => Self::Ack { seq: from.read_varint()? },
             3 => Self::Relay {
-                seq: from.number()?,
+                seq: from.read_varint()?,
                 target: instance_id(from)?,
                 addr: address(from)?,
             },
-            4 => Self::Nack { seq: from.number()? },
+            4 => Self::Nack { seq: from.read_varint()? },
             5 => Self::Member(member(from)?),
             6 => Self::Standing(StateUpdate {
                 boot: instance_id(from)?,
@@ -338,7 +338,7 @@ impl Message {
             7 => Self::Who(instance_id(from)?),
             8 => Self::Root(long(from)?),
             9 => {
-                let byte = from.byte()?;
+                let byte = from.read_u8()?;
                 let known = Scope::ALL.into_iter().find(|scope| scope.byte() == byte);
                 let scope = known.ok_or(Malformed)?;
                 let mut heads = Vec::new();
@@ -351,7 +351,7 @@ impl Message {
             10 => {
                 let (instance, first) = (instance_id(from)?, counter(from)?);
                 let ops = ops(from)?;
-                let end = first.saturating_add(varint::wide(ops.len()));
+                let end = first.saturating_add(varint::to_u64(ops.len()));
                 if first == 0 || end > COUNTER_MAX {
                     return Err(Malformed);
                 }
@@ -368,7 +368,7 @@ impl Message {
             14 => Self::Page {
                 boot: instance_id(from)?,
                 head: counter(from)?,
-                last: from.flag()?,
+                last: from.read_bool()?,
                 entries: page::read(from)?,
             },
             15 => Self::Joining,

@@ -28,7 +28,7 @@ impl Writer {
     }
 
     pub(super) fn count(&mut self, count: usize) {
-        self.number(varint::wide(count));
+        self.number(varint::to_u64(count));
     }
 
     pub(super) fn optional(&mut self, number: Option<u64>) {
@@ -40,13 +40,13 @@ impl Writer {
     }
 
     pub(super) fn text(&mut self, text: &str) {
-        varint::put_text(&mut self.0, text.as_bytes());
+        varint::put_length_prefixed(&mut self.0, text.as_bytes());
     }
 
     pub(super) fn address(&mut self, address: IpAddr) {
         match address {
-            IpAddr::V4(address) => varint::put_text(&mut self.0, &address.octets()),
-            IpAddr::V6(address) => varint::put_text(&mut self.0, &address.octets()),
+            IpAddr::V4(address) => varint::put_length_prefixed(&mut self.0, &address.octets()),
+            IpAddr::V6(address) => varint::put_length_prefixed(&mut self.0, &address.octets()),
         }
     }
 
@@ -64,16 +64,16 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn byte(&mut self) -> Option<u8> {
-        self.0.byte().ok()
+        self.0.read_u8().ok()
     }
 
     /// Reads a number, which is small enough that sums of a few cannot overflow.
     pub(super) fn number(&mut self) -> Option<u64> {
-        self.0.number().ok().filter(|number| *number <= MILLIS_MAX)
+        self.0.read_varint().ok().filter(|number| *number <= MILLIS_MAX)
     }
 
     pub(super) fn id(&mut self) -> Option<u64> {
-        self.0.array().ok().map(u64::from_be_bytes)
+        self.0.read_array().ok().map(u64::from_be_bytes)
     }
 
     pub(super) fn text(&mut self) -> Option<String> {
@@ -96,7 +96,7 @@ impl<'a> Reader<'a> {
     }
 
     fn index<'b, T>(&mut self, table: &'b [T]) -> Option<&'b T> {
-        table.get(varint::narrow(self.number()?))
+        table.get(varint::to_usize(self.number()?))
     }
 }
 

@@ -83,12 +83,12 @@ impl Record {
     /// Appends the record's encoding to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         out.push(self.kind.0);
-        varint::put_text(out, &self.key);
+        varint::put_length_prefixed(out, &self.key);
         varint::put(out, self.version);
         varint::put(out, self.expires.as_unix());
         out.push(u8::from(self.value.is_some()));
         if let Some(value) = &self.value {
-            varint::put_text(out, value);
+            varint::put_length_prefixed(out, value);
         }
     }
 
@@ -106,9 +106,10 @@ impl Record {
     }
 
     fn decode(from: &mut Cursor<'_>) -> Result<Self, Malformed> {
-        let kind = Kind::new(from.byte()?).ok_or(Malformed)?;
-        let (key, version, expires) = (from.text()?.into(), from.number()?, from.number()?);
-        let value = if from.flag()? { Some(from.text()?.into()) } else { None };
+        let kind = Kind::new(from.read_u8()?).ok_or(Malformed)?;
+        let (key, version, expires) =
+            (from.text()?.into(), from.read_varint()?, from.read_varint()?);
+        let value = if from.read_bool()? { Some(from.text()?.into()) } else { None };
         let record = Self { kind, key, version, expires: UnixTime::from_unix(expires), value };
         let valid = record.has_valid_size() && version < VERSION_END && expires <= NEVER.as_unix();
         if valid { Ok(record) } else { Err(Malformed) }

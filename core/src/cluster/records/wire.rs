@@ -42,7 +42,7 @@ impl Request {
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let (to, after, mut rest) = decode_header(TAG, body)?;
-        let skips_history = match rest.byte() {
+        let skips_history = match rest.read_u8() {
             Ok(SKIPS_HISTORY) => true,
             Ok(_) => return Err(Malformed),
             Err(_) => false,
@@ -77,7 +77,7 @@ impl Page {
     /// Decodes the body of a sync response.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let (from, through, mut rest) = decode_header(TAG, body)?;
-        let last = rest.flag()?;
+        let last = rest.read_bool()?;
         Ok(Self { from, through, last, records: Record::decode_rest(rest)? })
     }
 }
@@ -130,7 +130,8 @@ impl WriteLockRequest {
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
         let (to, after, mut rest) = decode_header(WRITE_LOCK_TAG, body)?;
-        let (from, ticket) = (InstanceId(u64::from_be_bytes(rest.array()?)), rest.number()?);
+        let (from, ticket) =
+            (InstanceId(u64::from_be_bytes(rest.read_array()?)), rest.read_varint()?);
         rest.finish()?;
         Ok(Self { from, ticket, to, after })
     }
@@ -145,7 +146,7 @@ fn encode_header(tag: u8, instance: InstanceId, sequence: u64) -> Vec<u8> {
 
 fn decode_header(tag: u8, body: &[u8]) -> Result<(InstanceId, u64, Cursor<'_>), Malformed> {
     let mut rest = Cursor::new(body.strip_prefix(&[tag]).ok_or(Malformed)?);
-    Ok((InstanceId(u64::from_be_bytes(rest.array()?)), rest.number()?, rest))
+    Ok((InstanceId(u64::from_be_bytes(rest.read_array()?)), rest.read_varint()?, rest))
 }
 
 /// The first byte of a request or page. Gossip packets start with 1, and sealed datagrams with 2.

@@ -6,14 +6,14 @@ use crate::interface::host::Fault;
 
 /// The addresses that are being tried or remain to be tried.
 #[derive(Debug)]
-pub struct Race {
+pub struct AddressRace {
     untried: VecDeque<SocketAddr>,
     running: Vec<(ConnId, SocketAddr)>,
     /// The most informative failure so far.
-    fault: Fault,
+    best_error: Fault,
 }
 
-impl Race {
+impl AddressRace {
     /// Alternates between the address families, starting with the resolver's first choice.
     pub fn new(addresses: &[SocketAddr]) -> Self {
         let family = addresses.first().map(SocketAddr::is_ipv4);
@@ -22,7 +22,7 @@ impl Race {
         let pairs = preferred.into_iter().flat_map(|address| [Some(address), others.pop_front()]);
         let mut untried: VecDeque<_> = pairs.flatten().collect();
         untried.extend(others);
-        Self { untried, running: Vec::new(), fault: Fault::Unreachable }
+        Self { untried, running: Vec::new(), best_error: Fault::Unreachable }
     }
 
     /// Passes the next address to `dial`, if an address is left.
@@ -45,8 +45,8 @@ impl Race {
                 fault != Fault::Unreachable,
             ]
         };
-        if rank(fault) > rank(self.fault) {
-            self.fault = fault;
+        if rank(fault) > rank(self.best_error) {
+            self.best_error = fault;
         }
     }
 
@@ -71,7 +71,7 @@ impl Race {
 
     /// Returns the error to report once all attempts have failed.
     pub fn failure(&self) -> Option<Fault> {
-        (self.running.is_empty() && self.untried.is_empty()).then_some(self.fault)
+        (self.running.is_empty() && self.untried.is_empty()).then_some(self.best_error)
     }
 }
 

@@ -57,7 +57,7 @@ impl Recipient {
     }
 
     /// Returns the recipient at `address`, or `None` if that is the address of a state machine.
-    pub fn at(address: Address) -> Option<Self> {
+    pub fn from_address(address: Address) -> Option<Self> {
         let Address::Worker(WorkerId(id)) = address else { return None };
         Self::ALL.get(usize::from(u16::MAX - id)).copied()
     }
@@ -70,10 +70,10 @@ mod tests {
     #[test]
     fn each_recipient_has_an_address_of_its_own() {
         for recipient in Recipient::ALL {
-            assert_eq!(Recipient::at(recipient.address()), Some(recipient));
+            assert_eq!(Recipient::from_address(recipient.address()), Some(recipient));
         }
         for machine in [Address::Node, Address::Verifier, Address::Worker(WorkerId(0))] {
-            assert_eq!(Recipient::at(machine), None);
+            assert_eq!(Recipient::from_address(machine), None);
         }
     }
 }

@@ -13,9 +13,9 @@ use core::slice::Iter;
 #[doc(alias = "Headers")]
 pub struct Fields {
     shared: Arc<Shared>,
-    /// A Bloom filter of the field names: the union of every field's [`Line::bit`]. Most lookups
-    /// are for absent fields, which the filter detects without a scan.
-    filter: u64,
+    /// A Bloom filter of the field names: the union of every field's [`Line::bloom_bit`]. Most
+    /// lookups are for absent fields, which the filter detects without a scan.
+    bloom_filter: u64,
 }
 
 #[derive(Clone, Default)]
@@ -24,13 +24,13 @@ struct Shared {
     lines: Vec<Line>,
     /// The offset in `text` at which the fields' RPC encoding starts, if the fields were decoded
     /// from an RPC header block. `None` if they have another origin or were modified.
-    block: Option<u32>,
+    rpc_block_offset: Option<u32>,
 }
 
 /// The location of one field's name and value in the buffer of a [`Fields`].
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Line {
-    known: KnownName,
+    known_name: KnownName,
     /// The location of the name. Unused if the name has a code in the static table.
     name: Span,
     pub(crate) value: Span,
@@ -65,8 +65,11 @@ impl Fields {
     /// `start` is the offset of the first field in that block.
     #[inline]
     pub(crate) fn from_block(text: Vec<u8>, lines: Vec<Line>, start: Option<usize>) -> Self {
-        let filter = lines.iter().fold(0, |all, line| all | line.bit());
-        Self { shared: Arc::new(Shared { text, lines, block: start.map(offset) }), filter }
+        let bloom_filter = lines.iter().fold(0, |all, line| all | line.bloom_bit());
+        Self {
+            shared: Arc::new(Shared { text, lines, rpc_block_offset: start.map(offset) }),
+            bloom_filter,
+        }
     }
 
     /// Appends a field.
@@ -81,28 +84,29 @@ impl Fields {
     /// Like [`push`](Self::push), but concatenates the value from several parts.
     #[inline(always)]
     pub(crate) fn push_parts(&mut self, name: &[u8], value: &[&[u8]]) {
-        self.push_known(KnownName::of(name), name, value);
+        self.push_known(KnownName::lookup(name), name, value);
     }
 
-    fn push_known(&mut self, known: KnownName, name: &[u8], value: &[&[u8]]) {
-        let Shared { text, lines, block } = Arc::make_mut(&mut self.shared);
-        *block = None;
-        let name = if known.code().is_some() { Span::default() } else { Span::append(text, name) };
+    fn push_known(&mut self, known_name: KnownName, name: &[u8], value: &[&[u8]]) {
+        let Shared { text, lines, rpc_block_offset } = Arc::make_mut(&mut self.shared);
+        *rpc_block_offset = None;
+        let name =
+            if known_name.code().is_some() { Span::default() } else { Span::append(text, name) };
         let start = offset(text.len());
         for part in value {
             text.extend_from_slice(part);
         }
-        let line = Line { known, name, value: Span { start, end: offset(text.len()) } };
-        self.filter |= line.bit();
+        let line = Line { known_name, name, value: Span { start, end: offset(text.len()) } };
+        self.bloom_filter |= line.bloom_bit();
         lines.push(line);
     }
 
     /// Appends a field whose value is already in the buffer.
     #[inline(always)]
     pub(crate) fn push_at(&mut self, name: &[u8], value: Span) {
-        let known = KnownName::of(name);
-        let name = if known.code().is_some() { Span::default() } else { self.append(name) };
-        self.add(Line { known, name, value });
+        let known_name = KnownName::lookup(name);
+        let name = if known_name.code().is_some() { Span::default() } else { self.append(name) };
+        self.add(Line { known_name, name, value });
     }
 
     /// Inserts a field at the front. Has the same requirements as [`push`](Self::push).
@@ -113,13 +117,13 @@ impl Fields {
 
     /// Moves the last field to the front.
     pub(crate) fn last_to_front(&mut self) {
-        self.own().lines.rotate_right(1);
+        self.make_mut().lines.rotate_right(1);
     }
 
     /// Calls `change` with each field's name and value, and replaces the value if it returns
     /// `Some`.
     pub(crate) fn rewrite(&mut self, change: impl Fn(&[u8], &[u8]) -> Option<Vec<u8>>) {
-        let Shared { text, lines, .. } = self.own();
+        let Shared { text, lines, .. } = self.make_mut();
         for line in lines {
             if let Some(new) = change(line.name(text), slice(text, line.value)) {
                 line.value = Span::append(text, &new);
@@ -129,10 +133,10 @@ impl Fields {
 
     /// Changes lowercase names to their conventional spelling in HTTP/1, such as `Content-Type`.
     pub(crate) fn capitalize_names(&mut self) {
-        let Shared { text, lines, .. } = self.own();
+        let Shared { text, lines, .. } = self.make_mut();
         for line in lines {
-            if let Some(known) = line.known.capitalized() {
-                line.known = known;
+            if let Some(known) = line.known_name.capitalized() {
+                line.known_name = known;
             } else if let Some(name) = text.get_mut(line.name.range()) {
                 capitalize(name);
             }
@@ -141,8 +145,8 @@ impl Fields {
 
     /// Appends a field whose name and value are already in the buffer.
     pub(crate) fn add(&mut self, line: Line) {
-        self.filter |= line.bit();
-        self.own().lines.push(line);
+        self.bloom_filter |= line.bloom_bit();
+        self.make_mut().lines.push(line);
     }
 
     /// Returns the number of fields.
@@ -170,13 +174,13 @@ impl Fields {
     /// without encoding it again. Returns `None` if there is no such block, or if a field was
     /// changed or moved.
     pub(crate) fn as_block(&self) -> Option<&[u8]> {
-        let Shared { lines, block, .. } = &*self.shared;
-        Some(self.at(Span { start: (*block)?, end: lines.last()?.value.end }))
+        let Shared { lines, rpc_block_offset, .. } = &*self.shared;
+        Some(self.bytes_at(Span { start: (*rpc_block_offset)?, end: lines.last()?.value.end }))
     }
 
     /// Iterates over all fields as pairs of name and value.
     pub fn iter(&self) -> impl Iterator<Item = (&[u8], &[u8])> {
-        self.lines().map(|(name, line)| (name, self.at(line.value)))
+        self.lines().map(|(name, line)| (name, self.bytes_at(line.value)))
     }
 
     /// Iterates over the field names that are not known to be
@@ -194,7 +198,7 @@ impl Fields {
 
     /// Returns the value of the field called `name`, or `None` if it is missing or repeated.
     #[inline(always)]
-    pub(crate) fn only(&self, name: &str) -> Option<&[u8]> {
+    pub(crate) fn single_value(&self, name: &str) -> Option<&[u8]> {
         let mut values = self.all(name);
         values.next().filter(|_| values.next().is_none())
     }
@@ -202,7 +206,7 @@ impl Fields {
     /// Iterates over the values of all fields called `name`.
     #[inline(always)]
     pub fn all(&self, name: &str) -> impl Iterator<Item = &[u8]> {
-        self.lines_of(name).map(|line| self.at(line.value))
+        self.lines_of(name).map(|line| self.bytes_at(line.value))
     }
 
     /// Iterates over all fields, yielding each field's name and its location in the buffer.
@@ -219,8 +223,8 @@ impl Fields {
 
     #[inline(always)]
     fn lines_of(&self, name: &str) -> impl Iterator<Item = &Line> {
-        let (name, index) = (name.as_bytes(), KnownName::of(name.as_bytes()).index());
-        let may_be = self.filter & bit(index, name.len()) != 0;
+        let (name, index) = (name.as_bytes(), KnownName::lookup(name.as_bytes()).index());
+        let may_be = self.bloom_filter & bloom_bit(index, name.len()) != 0;
         let mut rest = may_be.then(|| self.shared.lines.iter());
         core::iter::from_fn(move || self.find(rest.as_mut()?, index, name))
     }
@@ -229,8 +233,8 @@ impl Fields {
     /// all callers share one copy in the CPU's instruction cache.
     #[inline(never)]
     fn find<'a>(&self, lines: &mut Iter<'a, Line>, index: u8, name: &[u8]) -> Option<&'a Line> {
-        let is = |line: &Line| index != 0 || same_name(self.at(line.name), name);
-        lines.find(|line| line.known.index() == index && is(line))
+        let is = |line: &Line| index != 0 || same_name(self.bytes_at(line.name), name);
+        lines.find(|line| line.known_name.index() == index && is(line))
     }
 
     /// Returns whether any field called `name` has `token` in its comma-separated list, ignoring
@@ -242,7 +246,7 @@ impl Fields {
 
     /// Keeps only the fields for which `keep(name, value)` returns `true`.
     pub fn retain(&mut self, mut keep: impl FnMut(&[u8], &[u8]) -> bool) {
-        let Shared { text, lines, .. } = self.own();
+        let Shared { text, lines, .. } = self.make_mut();
         lines.retain(|line| keep(line.name(text), slice(text, line.value)));
     }
 
@@ -257,7 +261,7 @@ impl Fields {
             // remains valid and can still be forwarded.
             Arc::make_mut(&mut self.shared).lines.pop();
         } else {
-            let Shared { text, lines, .. } = self.own();
+            let Shared { text, lines, .. } = self.make_mut();
             let mut is_first = true;
             let goes = |line: &mut Line| core::mem::take(&mut is_first) || !keep(line, text);
             lines.extract_if(first.., goes).for_each(drop);
@@ -269,7 +273,7 @@ impl Fields {
     pub fn set(&mut self, name: &[u8], value: &[u8]) {
         let mut found = false;
         let value = self.append(value);
-        let Shared { text, lines, .. } = self.own();
+        let Shared { text, lines, .. } = self.make_mut();
         lines.retain_mut(|line| {
             if !line.name(text).eq_ignore_ascii_case(name) {
                 return true;
@@ -284,18 +288,18 @@ impl Fields {
 
     /// Appends bytes to the buffer without adding a field, and returns their location.
     pub(crate) fn append(&mut self, bytes: &[u8]) -> Span {
-        Span::append(&mut self.own().text, bytes)
+        Span::append(&mut self.make_mut().text, bytes)
     }
 
     #[inline(never)]
-    fn own(&mut self) -> &mut Shared {
+    fn make_mut(&mut self) -> &mut Shared {
         let shared = Arc::make_mut(&mut self.shared);
-        shared.block = None;
+        shared.rpc_block_offset = None;
         shared
     }
 
     /// Returns the bytes at `span` in the buffer.
-    pub(crate) fn at(&self, span: Span) -> &[u8] {
+    pub(crate) fn bytes_at(&self, span: Span) -> &[u8] {
         slice(&self.shared.text, span)
     }
 }
@@ -339,54 +343,54 @@ fn escape_for_debug(bytes: &[u8]) -> Cow<'_, str> {
 impl Line {
     /// Locates a field whose name and value are both subslices of `text`.
     #[inline]
-    pub(crate) fn of(text: &[u8], name: &[u8], value: &[u8]) -> Self {
+    pub(crate) fn locate(text: &[u8], name: &[u8], value: &[u8]) -> Self {
         Self {
-            known: KnownName::of(name),
-            name: Span::of(text, name),
-            value: Span::of(text, value),
+            known_name: KnownName::lookup(name),
+            name: Span::locate(text, name),
+            value: Span::locate(text, value),
         }
     }
 
     /// Creates the location of a field in an RPC header block. `name` is empty if the name was sent
     /// as a static table code.
-    pub(crate) const fn new(known: KnownName, name: Span, value: Span) -> Self {
-        Self { known, name, value }
+    pub(crate) const fn new(known_name: KnownName, name: Span, value: Span) -> Self {
+        Self { known_name, name, value }
     }
 
     /// Returns the static table code of the field's name, if it has one.
     pub(crate) fn code(&self) -> Option<u8> {
-        self.known.code()
+        self.known_name.code()
     }
 
     /// Returns whether the field is known to need no processing by a proxy. See
     /// [`KnownName::is_end_to_end`].
     pub(crate) fn is_end_to_end(&self) -> bool {
-        self.known.is_end_to_end()
+        self.known_name.is_end_to_end()
     }
 
     fn name<'a>(&self, text: &'a [u8]) -> &'a [u8] {
-        self.known.spelling().unwrap_or_else(|| slice(text, self.name))
+        self.known_name.spelling().unwrap_or_else(|| slice(text, self.name))
     }
 
     /// Returns the field's bit in the 64-bit Bloom filter of field names. The bit does not depend
     /// on the name's case.
-    fn bit(&self) -> u64 {
-        bit(self.known.index(), self.name.len())
+    fn bloom_bit(&self) -> u64 {
+        bloom_bit(self.known_name.index(), self.name.len())
     }
 }
 
 impl Span {
     /// Returns the location of `part` in `text`. `part` must be a subslice of `text`, or empty.
-    pub(crate) fn of(text: &[u8], part: &[u8]) -> Self {
+    pub(crate) fn locate(text: &[u8], part: &[u8]) -> Self {
         if part.is_empty() {
             return Self::default();
         }
-        Self::within(text, part)
+        Self::locate_within(text, part)
     }
 
-    /// Like [`of`](Self::of), but `part` must point into `text` even if it is empty.
+    /// Like [`locate`](Self::locate), but `part` must point into `text` even if it is empty.
     #[inline]
-    pub(crate) fn within(text: &[u8], part: &[u8]) -> Self {
+    pub(crate) fn locate_within(text: &[u8], part: &[u8]) -> Self {
         let start = part.as_ptr().addr() - text.as_ptr().addr();
         Self { start: offset(start), end: offset(start + part.len()) }
     }
@@ -451,7 +455,7 @@ fn word_eq_ignore_case(one: [u8; 8], other: [u8; 8]) -> bool {
 /// Returns a field name's bit in the Bloom filter. A name in the static table uses its table index.
 /// Any other name uses its length, which rarely equals the length of a name that is looked up.
 #[inline]
-fn bit(index: u8, len: usize) -> u64 {
+fn bloom_bit(index: u8, len: usize) -> u64 {
     1 << (if index == 0 { len.wrapping_add(32) } else { usize::from(index) } % 64)
 }
 

@@ -10,7 +10,7 @@ mod values;
 pub use fields::Fields;
 pub(crate) use fields::{Line, Span, same_name};
 pub(crate) use static_table::KnownName;
-pub(crate) use values::{address, quality, text, thousandths, unchecked_path};
+pub(crate) use values::{address, parse_quality, quality, text, unchecked_path};
 
 use crate::basics::reason::Reason;
 use core::net::Ipv6Addr;
@@ -40,7 +40,7 @@ impl RequestHead {
 
     /// Returns the request target as it was sent.
     pub fn target(&self) -> &[u8] {
-        self.fields.at(self.target)
+        self.fields.bytes_at(self.target)
     }
 
     /// Splits an absolute-form target into its parts, or returns `None` for any other form.
@@ -60,7 +60,7 @@ impl RequestHead {
         let Some(rest) = after(b"http://").or_else(|| after(b"https://")) else { return Ok(None) };
         let end = rest.iter().position(|b| b"/?#".contains(b)).unwrap_or(rest.len());
         let (authority, origin) = rest.split_at_checked(end).unwrap_or((rest, &[]));
-        if !valid_authority(authority) {
+        if !is_valid_authority(authority) {
             return Err(Reason::BadRequest);
         }
         Ok(Some(Absolute { authority, origin }))
@@ -121,7 +121,7 @@ impl ResponseHead {
 
     /// Returns the reason phrase, which may be empty.
     pub fn phrase(&self) -> &[u8] {
-        self.fields.at(self.phrase)
+        self.fields.bytes_at(self.phrase)
     }
 }
 
@@ -156,7 +156,8 @@ pub fn elements(list: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(list);
     let parts = core::iter::from_fn(move || {
         let list = rest?;
-        let Some((part, more)) = separator(list).and_then(|at| list.split_at_checked(at)) else {
+        let Some((part, more)) = find_separator(list).and_then(|at| list.split_at_checked(at))
+        else {
             rest = None;
             return Some(list);
         };
@@ -167,7 +168,7 @@ pub fn elements(list: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Returns the position of the first comma that is outside a quoted string.
-fn separator(list: &[u8]) -> Option<usize> {
+fn find_separator(list: &[u8]) -> Option<usize> {
     // Fast path: most lists have a single element.
     list.iter().find(|byte| **byte == b',')?;
     let mut quoted = false;
@@ -195,12 +196,12 @@ pub fn valid_name(name: &[u8]) -> bool {
 /// except tab, and no leading or trailing whitespace.
 pub fn valid_value(value: &[u8]) -> bool {
     let blank = |byte: &u8| *byte <= b' ';
-    !value.first().is_some_and(blank) && !value.last().is_some_and(blank) && valid_phrase(value)
+    !value.first().is_some_and(blank) && !value.last().is_some_and(blank) && is_valid_phrase(value)
 }
 
 /// Returns whether `phrase` is a valid reason phrase (RFC 9112, section 4): it has no control bytes
 /// except tab.
-pub(crate) fn valid_phrase(phrase: &[u8]) -> bool {
+pub(crate) fn is_valid_phrase(phrase: &[u8]) -> bool {
     let is_clear = if phrase.len() >= 16 {
         has_no_controls::<16>(phrase)
     } else if phrase.len() >= 8 {
@@ -232,7 +233,7 @@ fn is_host_byte(byte: u8) -> bool {
 }
 
 /// Returns whether `authority` is a host with an optional port (RFC 3986, section 3.2).
-pub(crate) fn valid_authority(authority: &[u8]) -> bool {
+pub(crate) fn is_valid_authority(authority: &[u8]) -> bool {
     let literal = authority.starts_with(b"[");
     let end = authority.iter().position(|b| *b == if literal { b']' } else { b':' });
     let host_len = end.map_or(authority.len(), |at| at + usize::from(literal));
@@ -242,7 +243,7 @@ pub(crate) fn valid_authority(authority: &[u8]) -> bool {
         [b'[', address @ .., b']'] => {
             core::str::from_utf8(address).is_ok_and(|text| text.parse::<Ipv6Addr>().is_ok())
         }
-        [..] => host.iter().all(|b| is_host_byte(*b)) && valid_escapes(host),
+        [..] => host.iter().all(|b| is_host_byte(*b)) && has_valid_escapes(host),
     };
     let numbered = match port {
         [] => true,
@@ -253,7 +254,7 @@ pub(crate) fn valid_authority(authority: &[u8]) -> bool {
 }
 
 /// Returns whether every `%` starts a valid percent-encoded byte (RFC 3986, section 2.1).
-fn valid_escapes(text: &[u8]) -> bool {
+fn has_valid_escapes(text: &[u8]) -> bool {
     let mut parts = text.split(|b| *b == b'%').skip(1);
     parts.all(|part| part.get(..2).is_some_and(|code| code.iter().all(u8::is_ascii_hexdigit)))
 }
@@ -291,7 +292,10 @@ mod tests {
             for (at, others) in (0..len).flat_map(|at| b" ~\t\x80\xff".map(|others| (at, others))) {
                 let mut phrase = alloc::vec![others; len];
                 phrase[at] = byte;
-                assert_eq!(super::valid_phrase(&phrase), byte == b'\t' || !byte.is_ascii_control());
+                assert_eq!(
+                    super::is_valid_phrase(&phrase),
+                    byte == b'\t' || !byte.is_ascii_control()
+                );
             }
         }
     }

@@ -24,8 +24,8 @@ impl KnownName {
     /// Looks up a field name in the static table.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "lets the compiler resolve constant names")]
-    pub(crate) fn of(name: &[u8]) -> Self {
-        let index = TABLES.slots.get(slot(name)).copied().unwrap_or(0);
+    pub(crate) fn lookup(name: &[u8]) -> Self {
+        let index = TABLES.slots.get(perfect_hash(name)).copied().unwrap_or(0);
         let code = if name.first().is_some_and(u8::is_ascii_uppercase) {
             index | CAPITALIZED
         } else {
@@ -83,7 +83,7 @@ fn spelling(code: u8) -> Option<&'static [u8]> {
 #[expect(clippy::indexing_slicing, reason = "the pattern guarantees at least two bytes")]
 #[expect(clippy::as_conversions, clippy::cast_possible_truncation, reason = "`From` is not const")]
 #[inline]
-const fn slot(name: &[u8]) -> usize {
+const fn perfect_hash(name: &[u8]) -> usize {
     let [first, .., last] = *name else { return 0 };
     let some = [first, name[name.len().saturating_sub(8)], name[name.len() - 2], last];
     let key = (u32::from_le_bytes(some) | 0x2020_2020).wrapping_add((name.len() as u32) << 5);
@@ -109,8 +109,8 @@ static TABLES: NameTables = {
         let (lower, usual) = NAMES[index as usize];
         let (lower, usual) = (lower.as_bytes(), usual.as_bytes());
         index += 1;
-        assert!(slots[slot(lower)] == 0, "hash collision: change the multiplier in `slot`");
-        slots[slot(lower)] = index;
+        assert!(slots[perfect_hash(lower)] == 0, "hash collision: change the multiplier in `slot`");
+        slots[perfect_hash(lower)] = index;
         spellings[index as usize] = Some(lower);
         spellings[(index | CAPITALIZED) as usize] = Some(usual);
         end_to_end[index as usize] = !matches!(
@@ -266,11 +266,11 @@ mod tests {
     fn known_header_names_match_in_any_case_and_have_codes_for_two_spellings() {
         for (index, (lower, usual)) in (1..).zip(NAMES) {
             for name in [lower, usual] {
-                let known = KnownName::of(name.as_bytes());
+                let known = KnownName::lookup(name.as_bytes());
                 assert_eq!(KnownName::from_code(known.code().unwrap()), Some(known));
                 assert_eq!((known.index(), known.spelling()), (index, Some(name.as_bytes())));
             }
-            let upper = KnownName::of(lower.to_uppercase().as_bytes());
+            let upper = KnownName::lookup(lower.to_uppercase().as_bytes());
             assert_eq!(
                 (upper.index(), upper.code().is_some()),
                 (index, lower.to_uppercase() == usual)
@@ -278,10 +278,10 @@ mod tests {
             for at in 0..lower.len() {
                 let mut other = lower.as_bytes().to_vec();
                 other[at] = if other[at] == b'-' { b'\r' } else { b'_' };
-                assert_eq!(KnownName::of(&other), KnownName::default());
+                assert_eq!(KnownName::lookup(&other), KnownName::default());
             }
         }
-        assert_eq!([KnownName::of(b""), KnownName::of(b"a")], [KnownName::default(); 2]);
+        assert_eq!([KnownName::lookup(b""), KnownName::lookup(b"a")], [KnownName::default(); 2]);
         assert_eq!([0, CAPITALIZED, 120].map(KnownName::from_code), [None; 3]);
     }
 
@@ -290,13 +290,13 @@ mod tests {
         for name in NAMES.map(|(name, _)| name.as_bytes()) {
             let rules = [
                 rules::is_hop_by_hop,
-                rules::is_pico,
+                rules::is_pico_header,
                 rules::is_forwarding_header,
                 rules::resembles_framing_header,
             ];
             let ours = rules.iter().any(|rule| rule(name))
                 || matches!(name, b"upgrade" | b"content-length");
-            assert_eq!(KnownName::of(name).is_end_to_end(), !ours, "{}", name.escape_ascii());
+            assert_eq!(KnownName::lookup(name).is_end_to_end(), !ours, "{}", name.escape_ascii());
         }
         assert!(!KnownName::default().is_end_to_end());
     }

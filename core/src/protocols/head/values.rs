@@ -31,14 +31,14 @@ pub(crate) fn quality(head: &RequestHead, media_type: &str) -> u32 {
         let mut parts = core::str::from_utf8(element).ok()?.split(';').map(str::trim);
         parts.next().filter(|kind| kind.eq_ignore_ascii_case(media_type))?;
         let weight = parts.find_map(|part| part.strip_prefix(['q', 'Q'])?.strip_prefix('='));
-        Some(weight.map_or(1_000, thousandths))
+        Some(weight.map_or(1_000, parse_quality))
     });
     weights.max().unwrap_or(0)
 }
 
 /// Parses a quality value (RFC 9110, section 12.4.2) into thousandths. An invalid value counts as
 /// 0.
-pub(crate) fn thousandths(text: &str) -> u32 {
+pub(crate) fn parse_quality(text: &str) -> u32 {
     let (whole, part) = text.split_once('.').unwrap_or((text, ""));
     let digits = part.bytes().all(|b| b.is_ascii_digit()) && part.len() <= 3;
     let part = (0..3).fold(0, |sum, at| {

@@ -1,10 +1,10 @@
 //! Decoding and encoding of HTTP/1 body framing (RFC 9112, sections 6 and 7).
 
 use super::framing::Body;
-use super::head::{self, ParseError, Search, Syntax};
+use super::head::{self, HeadScanner, ParseError, Syntax};
 use super::rules::{self, ConnectionOptions};
 use crate::basics::limits::Limits;
-use crate::basics::outbox::{COPY_MAX, Outbox, cut_off};
+use crate::basics::outbox::{COPY_MAX, Outbox, take_front};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 use bytes::{Buf as _, BytesMut};
@@ -15,20 +15,20 @@ pub(crate) enum Decoder {
     /// A fixed-length body, with the number of bytes remaining.
     Length(u64),
     /// A chunked body.
-    Chunked(Box<Chunks>),
+    Chunked(Box<ChunkedDecoder>),
     /// A body that ends when the peer sends FIN.
     UntilClose,
 }
 
 /// The state of the decoder for a chunked body.
 #[derive(Debug)]
-pub(crate) struct Chunks {
+pub(crate) struct ChunkedDecoder {
     stage: Stage,
     /// The received part of an incomplete line or trailer section.
     partial: BytesMut,
-    search: Search,
+    search: HeadScanner,
     /// The fields that the message's `Connection` header lists, to be removed from the trailers.
-    named: ConnectionOptions,
+    connection_options: ConnectionOptions,
     syntax: Syntax,
 }
 
@@ -48,7 +48,7 @@ enum Stage {
 #[derive(Debug)]
 pub(crate) enum Decoded {
     /// The decoder needs more input or more flow-control credit.
-    Nothing,
+    Pending,
     /// A piece of the body.
     Data(BytesMut),
     /// The body ended without trailers.
@@ -56,7 +56,7 @@ pub(crate) enum Decoded {
     /// The body ended with trailers.
     Trailers(Fields),
     /// The body cannot be parsed.
-    Bad(ParseError),
+    Invalid(ParseError),
 }
 
 impl Decoder {
@@ -65,9 +65,10 @@ impl Decoder {
         match body {
             Body::None => Self::Length(0),
             Body::Length(length) => Self::Length(length),
-            Body::Chunked => {
-                Self::Chunked(Box::new(Chunks::new(ConnectionOptions::by(fields), syntax)))
-            }
+            Body::Chunked => Self::Chunked(Box::new(ChunkedDecoder::new(
+                ConnectionOptions::from_headers(fields),
+                syntax,
+            ))),
             Body::UntilClose => Self::UntilClose,
         }
     }
@@ -77,9 +78,9 @@ impl Decoder {
     pub(crate) fn next(&mut self, input: &mut BytesMut, credit: usize, limits: &Limits) -> Decoded {
         match self {
             Self::Length(0) => Decoded::End,
-            Self::Length(left) => payload(input, left, credit),
+            Self::Length(left) => take_payload(input, left, credit),
             Self::Chunked(chunks) => chunks.next(input, credit, limits),
-            Self::UntilClose => payload(input, &mut u64::MAX.clone(), credit),
+            Self::UntilClose => take_payload(input, &mut u64::MAX.clone(), credit),
         }
     }
 
@@ -89,13 +90,13 @@ impl Decoder {
     }
 }
 
-impl Chunks {
-    fn new(named: ConnectionOptions, syntax: Syntax) -> Self {
+impl ChunkedDecoder {
+    fn new(connection_options: ConnectionOptions, syntax: Syntax) -> Self {
         Self {
             stage: Stage::Size,
             partial: BytesMut::new(),
-            search: Search::default(),
-            named,
+            search: HeadScanner::default(),
+            connection_options,
             syntax,
         }
     }
@@ -104,20 +105,20 @@ impl Chunks {
         loop {
             let step = match &mut self.stage {
                 Stage::Payload(left) => {
-                    let found = payload(input, left, credit);
+                    let found = take_payload(input, left, credit);
                     if *left == 0 {
                         self.stage = Stage::PayloadEnd;
                     }
                     return found;
                 }
-                Stage::Size => self.size_line(input, limits),
-                Stage::PayloadEnd => self.payload_end(input),
-                Stage::Trailers => return self.trailers(input, limits),
+                Stage::Size => self.read_size_line(input, limits),
+                Stage::PayloadEnd => self.read_payload_end(input),
+                Stage::Trailers => return self.read_trailers(input, limits),
             };
             match step {
                 Ok(Some(stage)) => self.stage = stage,
-                Ok(None) => return Decoded::Nothing,
-                Err(flaw) => return self.bad(input, flaw),
+                Ok(None) => return Decoded::Pending,
+                Err(flaw) => return self.fail(input, flaw),
             }
         }
     }
@@ -125,16 +126,16 @@ impl Chunks {
     /// Reports a parse error, and moves the buffered start of the invalid line or trailer section
     /// back into `input`. This makes the unconsumed input independent of how the bytes were split
     /// across reads.
-    fn bad(&mut self, input: &mut BytesMut, flaw: ParseError) -> Decoded {
+    fn fail(&mut self, input: &mut BytesMut, flaw: ParseError) -> Decoded {
         let mut rest = core::mem::take(&mut self.partial);
         if !rest.is_empty() {
             rest.extend_from_slice(input);
             *input = rest;
         }
-        Decoded::Bad(flaw)
+        Decoded::Invalid(flaw)
     }
 
-    fn size_line(
+    fn read_size_line(
         &mut self,
         input: &mut BytesMut,
         limits: &Limits,
@@ -166,7 +167,7 @@ impl Chunks {
         Ok(Some(if size == 0 { Stage::Trailers } else { Stage::Payload(size) }))
     }
 
-    fn payload_end(&mut self, input: &mut BytesMut) -> Result<Option<Stage>, ParseError> {
+    fn read_payload_end(&mut self, input: &mut BytesMut) -> Result<Option<Stage>, ParseError> {
         let expected: &[u8] = if self.partial.is_empty() { b"\r\n" } else { b"\n" };
         let count = expected.len().min(input.len());
         let (come, due) = (input.get(..count), expected.get(..count));
@@ -182,7 +183,7 @@ impl Chunks {
         Ok(Some(Stage::Size))
     }
 
-    fn trailers(&mut self, input: &mut BytesMut, limits: &Limits) -> Decoded {
+    fn read_trailers(&mut self, input: &mut BytesMut, limits: &Limits) -> Decoded {
         if self.partial.is_empty() && input.starts_with(b"\r\n") {
             input.advance(2);
             return Decoded::End;
@@ -196,11 +197,11 @@ impl Chunks {
             Ok(Some(end)) => end,
             Ok(None) => {
                 input.advance(more);
-                return Decoded::Nothing;
+                return Decoded::Pending;
             }
             Err(flaw) => {
                 self.partial.truncate(had);
-                return self.bad(input, flaw);
+                return self.fail(input, flaw);
             }
         };
         input.advance(end - had);
@@ -211,23 +212,23 @@ impl Chunks {
                 if fields.is_empty() {
                     return Decoded::End;
                 }
-                self.named.strip(&mut fields);
+                self.connection_options.strip(&mut fields);
                 Decoded::Trailers(fields)
             }
-            Err(flaw) => Decoded::Bad(flaw),
+            Err(flaw) => Decoded::Invalid(flaw),
         }
     }
 }
 
 /// Takes up to `credit` bytes of body data from `input`, and subtracts their number from the
 /// remaining length `left`.
-fn payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Decoded {
+fn take_payload(input: &mut BytesMut, left: &mut u64, credit: usize) -> Decoded {
     let count = usize::try_from(*left).unwrap_or(usize::MAX).min(credit).min(input.len());
     if count == 0 {
-        return Decoded::Nothing;
+        return Decoded::Pending;
     }
     *left -= u64::try_from(count).expect("`count` is at most `left`, which is a u64");
-    Decoded::Data(cut_off(input, count))
+    Decoded::Data(take_front(input, count))
 }
 
 /// Parses the size from a chunk-size line whose LF was removed (RFC 9112, section 7.1). Chunk
@@ -263,14 +264,14 @@ const SIZE_DIGITS_MAX: usize = 15;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Encoder {
     /// The message has no body, so all data is discarded.
-    Nothing,
+    NoBody,
     /// A fixed-length body. The last byte is withheld until the caller ends the body. Otherwise a
     /// body that turns out longer than declared would already appear complete to the peer.
     Length {
         /// The number of bytes remaining, excluding the withheld byte.
-        left: u64,
+        remaining: u64,
         /// The last byte of the body, which is withheld until the caller ends the body.
-        held: Option<u8>,
+        withheld_byte: Option<u8>,
     },
     /// A body with a declared length of zero. The last byte of the head is withheld until the
     /// caller ends the body, so that a message with unexpected body data does not appear complete.
@@ -279,7 +280,7 @@ pub(crate) enum Encoder {
     Chunked {
         /// The size of the most recent chunk. Small writes may be merged into that chunk while it
         /// is still queued.
-        last: usize,
+        last_chunk_size: usize,
     },
     /// A body that ends with FIN.
     UntilClose,
@@ -293,9 +294,9 @@ impl Encoder {
     /// Creates an encoder for a body with the given framing.
     pub(crate) fn new(body: Body) -> Self {
         match body {
-            Body::None => Self::Nothing,
-            Body::Length(left) => Self::Length { left, held: None },
-            Body::Chunked => Self::Chunked { last: 0 },
+            Body::None => Self::NoBody,
+            Body::Length(remaining) => Self::Length { remaining, withheld_byte: None },
+            Body::Chunked => Self::Chunked { last_chunk_size: 0 },
             Body::UntilClose => Self::UntilClose,
         }
     }
@@ -306,13 +307,13 @@ impl Encoder {
     /// Call this directly after writing the head to `out`. Do not use it if the peer must receive
     /// the head before the body can end.
     pub(crate) fn after_head(body: Body, out: &mut Outbox) -> Self {
-        let held = body == Body::Length(0) && out.amend(1, BytesMut::truncate);
+        let held = body == Body::Length(0) && out.rewrite_tail(1, BytesMut::truncate);
         if held { Self::Empty } else { Self::new(body) }
     }
 
     /// Encodes a piece of the body. If `end` is set, this is the last piece, and the caller must
     /// call [`end`](Self::end) next.
-    pub(crate) fn data(
+    pub(crate) fn encode_data(
         &mut self,
         out: &mut Outbox,
         mut bytes: BytesMut,
@@ -322,21 +323,23 @@ impl Encoder {
             return Ok(());
         }
         match self {
-            Self::Nothing => {}
+            Self::NoBody => {}
             Self::Empty => return Err(LengthMismatch),
             Self::UntilClose => out.push(bytes),
-            Self::Chunked { last } if join(out, *last, &bytes) => *last += bytes.len(),
-            Self::Chunked { last } => {
-                *last = bytes.len();
+            Self::Chunked { last_chunk_size } if coalesce_chunk(out, *last_chunk_size, &bytes) => {
+                *last_chunk_size += bytes.len()
+            }
+            Self::Chunked { last_chunk_size } => {
+                *last_chunk_size = bytes.len();
                 out.put(SizeLine::new(bytes.len()).bytes());
                 out.push(bytes);
                 out.put(b"\r\n");
             }
-            Self::Length { left, held } => {
+            Self::Length { remaining, withheld_byte } => {
                 let count = u64::try_from(bytes.len()).map_err(|_| LengthMismatch)?;
-                *left = left.checked_sub(count).ok_or(LengthMismatch)?;
-                if *left == 0 && !end {
-                    *held = bytes.split_off(bytes.len() - 1).first().copied();
+                *remaining = remaining.checked_sub(count).ok_or(LengthMismatch)?;
+                if *remaining == 0 && !end {
+                    *withheld_byte = bytes.split_off(bytes.len() - 1).first().copied();
                 }
                 out.push(bytes);
             }
@@ -347,17 +350,19 @@ impl Encoder {
     /// Ends the body, or fails if it is shorter than declared.
     pub(crate) fn end(&mut self, out: &mut Outbox) -> Result<(), LengthMismatch> {
         match self {
-            Self::Nothing | Self::UntilClose => {}
+            Self::NoBody | Self::UntilClose => {}
             Self::Empty => out.put(b"\n"),
             Self::Chunked { .. } => out.put(b"0\r\n\r\n"),
-            Self::Length { left: 0, held } => out.put(held.take().as_slice()),
+            Self::Length { remaining: 0, withheld_byte } => {
+                out.put(withheld_byte.take().as_slice())
+            }
             Self::Length { .. } => return Err(LengthMismatch),
         }
         Ok(())
     }
 
     /// Ends the body with trailers. The trailers are dropped unless the body is chunked.
-    pub(crate) fn trailers(
+    pub(crate) fn encode_trailers(
         &mut self,
         out: &mut Outbox,
         fields: &Fields,
@@ -376,22 +381,22 @@ impl Encoder {
     }
 
     /// Returns the number of body bytes that the encoder is withholding.
-    pub(crate) fn held(&self) -> usize {
-        usize::from(matches!(self, Self::Length { held: Some(_), .. }))
+    pub(crate) fn withheld_len(&self) -> usize {
+        usize::from(matches!(self, Self::Length { withheld_byte: Some(_), .. }))
     }
 }
 
 /// Merges `bytes` into the previous chunk if both are small and none of that chunk has been sent.
 /// `last` is the size of the previous chunk. Without merging, a body written byte by byte would
 /// queue five bytes of framing per byte.
-fn join(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
+fn coalesce_chunk(out: &mut Outbox, last: usize, bytes: &[u8]) -> bool {
     let joined = last.saturating_add(bytes.len());
     if last == 0 || joined > COPY_MAX {
         return false;
     }
     let (before, after) = (SizeLine::new(last), SizeLine::new(joined));
     let (before, after) = (before.bytes(), after.bytes());
-    out.amend(before.len() + last + 2, |tail, start| {
+    out.rewrite_tail(before.len() + last + 2, |tail, start| {
         tail.truncate(tail.len() - 2);
         if after.len() > before.len() {
             // The chunk size needs another hex digit, so move the chunk's data to make room. This

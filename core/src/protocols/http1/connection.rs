@@ -9,7 +9,7 @@ use super::framing::Body;
 use super::head::{HeadProgress, ParseError, Syntax};
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
-use crate::basics::outbox::{COPY_MAX, Outbox, cut_off};
+use crate::basics::outbox::{COPY_MAX, Outbox, take_front};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::{Instant, Monotonic};
@@ -27,8 +27,8 @@ pub(super) struct Connection<A> {
     pub(super) input: BytesMut,
     pub(super) outbox: Outbox,
     pub(super) actions: VecDeque<A>,
-    pub(super) reading: Reading,
-    pub(super) writing: Writing,
+    pub(super) read_state: ReadState,
+    pub(super) write_state: WriteState,
     /// Whether the peer has sent FIN.
     pub(super) eof: bool,
     /// The flow-control credit: the number of body bytes that may still be delivered to the owner
@@ -36,21 +36,21 @@ pub(super) struct Connection<A> {
     pub(super) credit: usize,
     /// The number of outgoing body bytes that were submitted but not yet reported as written to the
     /// socket with a `Taken` action.
-    pub(super) unreported: usize,
+    pub(super) unreported_bytes: usize,
     /// The number of unsent bytes that were discarded when the connection closed.
-    lost: usize,
+    discarded_bytes: usize,
 }
 
 /// The state of the connection's read side.
 #[derive(Debug)]
-pub(super) enum Reading {
+pub(super) enum ReadState {
     /// No data is expected, because the client has no exchange in progress.
     Idle,
     /// Reading a message head.
     Head(HeadProgress),
     /// The server has paused reading until the owner of this state machine accepts or declines a
     /// protocol upgrade.
-    Offer,
+    UpgradePending,
     /// Reading a message body.
     Body(Decoder),
     /// The incoming message is complete.
@@ -67,7 +67,7 @@ pub(super) enum Reading {
 
 /// The state of the connection's write side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Writing {
+pub(super) enum WriteState {
     /// No exchange is in progress.
     Idle,
     /// Nothing can be written yet. A server is waiting for its final response to be submitted, and
@@ -104,9 +104,9 @@ pub(super) enum Timer {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Activity {
     /// The peer sent data or FIN.
-    In,
+    Received,
     /// The socket accepted data.
-    Out,
+    Sent,
     /// The owner of this state machine submitted part of the outgoing message.
     Submitted,
     Neither,
@@ -118,7 +118,7 @@ pub(super) enum BodyError {
     /// The body's framing or trailer section is invalid.
     Invalid(ParseError),
     /// The peer sent FIN before the end of the body.
-    Short,
+    Truncated,
 }
 
 /// Constructors and accessors for the actions that the client and the server share.
@@ -128,7 +128,7 @@ pub(super) trait CommonAction: PartialEq {
 
     fn data(bytes: BytesMut, end: bool) -> Self;
     fn trailers(fields: Fields) -> Self;
-    fn taken(count: usize) -> Self;
+    fn written(count: usize) -> Self;
     fn closed(reason: Reason) -> Self;
 
     /// If this is a `Data` action, returns its bytes and its `end` flag.
@@ -192,7 +192,7 @@ macro_rules! common {
                 Self::Trailers(fields)
             }
 
-            fn taken(count: usize) -> Self {
+            fn written(count: usize) -> Self {
                 Self::Taken(count)
             }
 
@@ -213,7 +213,7 @@ common!(client, Eof);
 common!(server, Truncated);
 
 impl<A: CommonAction> Connection<A> {
-    pub(super) fn new(now: Instant, limits: Arc<Limits>, reading: Reading) -> Self {
+    pub(super) fn new(now: Instant, limits: Arc<Limits>, read_state: ReadState) -> Self {
         Self {
             limits,
             clock: Monotonic::starting_at(now),
@@ -221,18 +221,18 @@ impl<A: CommonAction> Connection<A> {
             input: BytesMut::new(),
             outbox: Outbox::new(),
             actions: VecDeque::new(),
-            reading,
-            writing: Writing::Idle,
+            read_state,
+            write_state: WriteState::Idle,
             eof: false,
             credit: 0,
-            unreported: 0,
-            lost: 0,
+            unreported_bytes: 0,
+            discarded_bytes: 0,
         }
     }
 
     /// Decodes the next part of the incoming body. Returns whether more may be available.
     pub(super) fn read_body(&mut self) -> Result<bool, BodyError> {
-        let Reading::Body(decoder) = &mut self.reading else { return Ok(false) };
+        let ReadState::Body(decoder) = &mut self.read_state else { return Ok(false) };
         match decoder.next(&mut self.input, self.credit, &self.limits) {
             Decoded::Data(bytes) => {
                 self.credit = self.credit.saturating_sub(bytes.len());
@@ -240,14 +240,14 @@ impl<A: CommonAction> Connection<A> {
                 return Ok(true);
             }
             Decoded::Trailers(fields) => {
-                self.reading = Reading::Done;
+                self.read_state = ReadState::Done;
                 self.actions.push_back(A::trailers(fields));
             }
-            Decoded::Bad(flaw) => return Err(BodyError::Invalid(flaw)),
-            Decoded::Nothing if !self.eof || !self.input.is_empty() => {}
-            Decoded::Nothing if !decoder.ends_at_close() => return Err(BodyError::Short),
-            Decoded::End | Decoded::Nothing => {
-                self.reading = Reading::Done;
+            Decoded::Invalid(flaw) => return Err(BodyError::Invalid(flaw)),
+            Decoded::Pending if !self.eof || !self.input.is_empty() => {}
+            Decoded::Pending if !decoder.ends_at_close() => return Err(BodyError::Truncated),
+            Decoded::End | Decoded::Pending => {
+                self.read_state = ReadState::Done;
                 self.deliver(BytesMut::new(), true);
             }
         }
@@ -260,69 +260,73 @@ impl<A: CommonAction> Connection<A> {
         let count = self.input.len().min(self.credit);
         if count > 0 {
             self.credit -= count;
-            let bytes = cut_off(&mut self.input, count);
+            let bytes = take_front(&mut self.input, count);
             self.deliver(bytes, false);
             return true;
         }
         if self.input.is_empty() && self.eof {
-            self.reading = Reading::RawDone;
+            self.read_state = ReadState::RawDone;
             self.deliver(BytesMut::new(), true);
         }
         false
     }
 
     /// Removes `count` bytes that the socket has accepted from the outbox.
-    pub(super) fn sent(&mut self, count: usize) -> Activity {
+    pub(super) fn on_sent(&mut self, count: usize) -> Activity {
         let count = count.min(self.outbox.len());
         self.outbox.advance(count);
-        if count == 0 { Activity::Neither } else { Activity::Out }
+        if count == 0 { Activity::Neither } else { Activity::Sent }
     }
 
     /// Queues a piece of the outgoing body, or raw bytes after an upgrade. Returns whether this
     /// completes a message.
     pub(super) fn write(&mut self, bytes: BytesMut, end: bool) -> Result<bool, LengthMismatch> {
-        match &mut self.writing {
-            Writing::Body(encoder) => {
-                self.unreported = self.unreported.saturating_add(bytes.len());
-                encoder.data(&mut self.outbox, bytes, end)?;
+        match &mut self.write_state {
+            WriteState::Body(encoder) => {
+                self.unreported_bytes = self.unreported_bytes.saturating_add(bytes.len());
+                encoder.encode_data(&mut self.outbox, bytes, end)?;
                 return if end { self.write_end(None) } else { Ok(false) };
             }
-            Writing::Raw => {
-                self.unreported = self.unreported.saturating_add(bytes.len());
+            WriteState::Raw => {
+                self.unreported_bytes = self.unreported_bytes.saturating_add(bytes.len());
                 self.outbox.push(bytes);
                 if end {
-                    self.writing = Writing::RawDone;
+                    self.write_state = WriteState::RawDone;
                     self.actions.push_back(A::FINISH);
                 }
             }
-            Writing::Idle | Writing::Awaiting | Writing::Done | Writing::RawDone => {}
+            WriteState::Idle | WriteState::Awaiting | WriteState::Done | WriteState::RawDone => {}
         }
         Ok(false)
     }
 
     /// Ends the outgoing body. Returns `false` if no body was being written.
     pub(super) fn write_end(&mut self, trailers: Option<&Fields>) -> Result<bool, LengthMismatch> {
-        let Writing::Body(encoder) = &mut self.writing else { return Ok(false) };
+        let WriteState::Body(encoder) = &mut self.write_state else { return Ok(false) };
         match trailers {
-            Some(fields) => encoder.trailers(&mut self.outbox, fields)?,
+            Some(fields) => encoder.encode_trailers(&mut self.outbox, fields)?,
             None => encoder.end(&mut self.outbox)?,
         }
-        self.writing = Writing::Done;
+        self.write_state = WriteState::Done;
         Ok(true)
     }
 
     /// Emits a `Taken` action for the submitted body bytes that have been written to the socket.
     /// Bytes that could still be in the outbox are reported later.
-    pub(super) fn report_taken(&mut self) {
+    pub(super) fn report_written(&mut self) {
         if self.is_closed() {
             return;
         }
-        let held = if let Writing::Body(encoder) = &self.writing { encoder.held() } else { 0 };
-        let left = self.unreported.min(self.outbox.len().saturating_add(held));
-        let taken = self.unreported - left;
-        self.unreported = left;
+        let held = if let WriteState::Body(encoder) = &self.write_state {
+            encoder.withheld_len()
+        } else {
+            0
+        };
+        let left = self.unreported_bytes.min(self.outbox.len().saturating_add(held));
+        let taken = self.unreported_bytes - left;
+        self.unreported_bytes = left;
         if taken > 0 {
-            self.actions.push_back(A::taken(taken));
+            self.actions.push_back(A::written(taken));
         }
     }
 
@@ -332,13 +336,13 @@ impl<A: CommonAction> Connection<A> {
         if self.is_closed() {
             return;
         }
-        self.lost = self.outbox.len();
-        if self.lost > 0 {
+        self.discarded_bytes = self.outbox.len();
+        if self.discarded_bytes > 0 {
             // Withdraw the FIN, so that a truncated message does not appear complete.
             self.actions.retain(|action| *action != A::FINISH);
         }
-        self.reading = Reading::Closed;
-        self.writing = Writing::Idle;
+        self.read_state = ReadState::Closed;
+        self.write_state = WriteState::Idle;
         self.input = BytesMut::new();
         self.outbox = Outbox::new();
         self.timers.clear_all();
@@ -355,7 +359,13 @@ impl<A: CommonAction> Connection<A> {
 
     /// Runs `timer` with the timeout `span` while `waiting` is true, and stops it otherwise.
     /// `moved` indicates progress, which restarts the timer.
-    pub(super) fn time(&mut self, timer: Timer, waiting: bool, moved: bool, span: Duration) {
+    pub(super) fn update_timer(
+        &mut self,
+        timer: Timer,
+        waiting: bool,
+        moved: bool,
+        span: Duration,
+    ) {
         if !waiting {
             self.timers.clear(timer);
         } else if moved || self.timers.get(timer).is_none() {
@@ -371,31 +381,31 @@ impl<A: CommonAction> Connection<A> {
     /// Returns the read capacity: the number of bytes that the connection can accept now.
     pub(super) fn read_capacity(&self) -> usize {
         let bound = self.limits.head_bytes.max(1);
-        match self.reading {
+        match self.read_state {
             _ if self.eof => 0,
-            Reading::Head(_) => bound.saturating_sub(self.input.len()).max(1),
-            Reading::Idle | Reading::Offer | Reading::Done => {
+            ReadState::Head(_) => bound.saturating_sub(self.input.len()).max(1),
+            ReadState::Idle | ReadState::UpgradePending | ReadState::Done => {
                 bound.saturating_sub(self.input.len())
             }
-            Reading::Body(_) | Reading::Raw if self.input.is_empty() => bound,
-            Reading::Discard => bound,
-            Reading::Body(_) | Reading::Raw | Reading::RawDone | Reading::Closed => 0,
+            ReadState::Body(_) | ReadState::Raw if self.input.is_empty() => bound,
+            ReadState::Discard => bound,
+            ReadState::Body(_) | ReadState::Raw | ReadState::RawDone | ReadState::Closed => 0,
         }
     }
 
     /// Returns whether the connection is waiting for body data from the peer and has flow-control
     /// credit to deliver it.
     pub(super) fn wants_body(&self) -> bool {
-        matches!(self.reading, Reading::Body(_)) && self.credit > 0 && !self.eof
+        matches!(self.read_state, ReadState::Body(_)) && self.credit > 0 && !self.eof
     }
 
     pub(super) fn is_closed(&self) -> bool {
-        matches!(self.reading, Reading::Closed)
+        matches!(self.read_state, ReadState::Closed)
     }
 
     /// Returns whether the connection was closed with unsent data in the outbox.
     pub(super) fn was_truncated(&self) -> bool {
-        self.lost > 0
+        self.discarded_bytes > 0
     }
 
     /// Queues a `Data` action. Small pieces are merged into the previous action.
@@ -412,7 +422,7 @@ impl<A: CommonAction> Connection<A> {
     }
 }
 
-impl Reading {
+impl ReadState {
     /// Returns the read state that follows a head, given the framing of its body.
     pub(super) fn after_head(body: Body, fields: &Fields, syntax: Syntax) -> Self {
         if body.is_empty() { Self::Done } else { Self::Body(Decoder::new(body, fields, syntax)) }

@@ -5,7 +5,7 @@ use super::rules;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{
-    Fields, RequestHead, ResponseHead, elements, valid_authority, valid_name,
+    Fields, RequestHead, ResponseHead, elements, is_valid_authority, valid_name,
 };
 use http::{Method, StatusCode, Version};
 
@@ -181,7 +181,7 @@ pub(crate) fn content_length(fields: &Fields) -> Result<Option<u64>, Reason> {
     if lengths.next().is_some() {
         return Err(Reason::BadFraming);
     }
-    number(length).map(Some).ok_or(Reason::BadFraming)
+    parse_length(length).map(Some).ok_or(Reason::BadFraming)
 }
 
 /// Returns the body length of an upgrade request, which only `Content-Length` can declare.
@@ -197,13 +197,13 @@ fn body(fields: &Fields, version: Version) -> Result<Option<Body>, Reason> {
     if length.is_some() || version == Version::HTTP_10 {
         return Err(Reason::BadFraming);
     }
-    coding(fields)?;
+    check_transfer_coding(fields)?;
     Ok(Some(Body::Chunked))
 }
 
 /// Checks that the transfer coding is a single plain `chunked`. Returns `NotImplemented` for an
 /// unknown coding followed by `chunked`, and `BadFraming` for anything else.
-fn coding(fields: &Fields) -> Result<(), Reason> {
+fn check_transfer_coding(fields: &Fields) -> Result<(), Reason> {
     let mut codings = fields.all("transfer-encoding");
     let plain = codings.next().is_some_and(|coding| coding.eq_ignore_ascii_case(b"chunked"));
     if plain && codings.next().is_none() {
@@ -228,7 +228,7 @@ fn coding(fields: &Fields) -> Result<(), Reason> {
 fn check_host(fields: &Fields, version: Version) -> Result<(), Reason> {
     let mut hosts = fields.all("host");
     let good = match hosts.next() {
-        Some(host) => host.is_empty() || valid_authority(host),
+        Some(host) => host.is_empty() || is_valid_authority(host),
         None => version == Version::HTTP_10,
     };
     if good && hosts.next().is_none() { Ok(()) } else { Err(Reason::BadRequest) }
@@ -247,7 +247,7 @@ fn check_target(head: &RequestHead) -> Result<(), Reason> {
 /// Parses a `Content-Length` value of 1 to 19 decimal digits. The value must be less than 2^63,
 /// because some recipients store lengths as signed 64-bit integers. Every such value fits in 19
 /// digits unless it has leading zeros.
-fn number(digits: &[u8]) -> Option<u64> {
+fn parse_length(digits: &[u8]) -> Option<u64> {
     if digits.is_empty() || digits.len() > 19 || !digits.iter().all(u8::is_ascii_digit) {
         return None;
     }

@@ -5,7 +5,7 @@ use crate::basics::limits::Limits;
 use crate::basics::outbox::{COPY_MAX, Outbox};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use crate::protocols::head::{Fields, Line, RequestHead, ResponseHead, Span};
 use bytes::{Buf as _, BytesMut};
 use core::mem::MaybeUninit;
@@ -16,11 +16,11 @@ use httparse::Header;
 /// An incremental search for the empty line that ends a head or trailer section. The search resumes
 /// where it stopped, so each byte is scanned once, however the input is split.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Search {
+pub(crate) struct HeadScanner {
     /// The offset at which the current line starts.
-    line: usize,
+    line_start: usize,
     /// The offset up to which the input has been scanned.
-    seen: usize,
+    scanned: usize,
     /// Whether the section uses obsolete line folding.
     folded: bool,
 }
@@ -37,7 +37,7 @@ pub(crate) enum Syntax {
     Lenient,
 }
 
-impl Search {
+impl HeadScanner {
     /// Continues the search and returns the length of the section, including the empty line, once
     /// it is complete. The part of `text` that was already scanned must be unchanged.
     ///
@@ -49,28 +49,29 @@ impl Search {
         syntax: Syntax,
     ) -> Result<Option<usize>, ParseError> {
         let within = text.get(..bytes_max).unwrap_or(text);
-        while let Some(distance) = memchr::memchr(b'\n', within.get(self.seen..).unwrap_or(&[])) {
-            let end = self.seen + distance;
-            let line = within.get(self.line..end).unwrap_or(&[]);
+        while let Some(distance) = memchr::memchr(b'\n', within.get(self.scanned..).unwrap_or(&[]))
+        {
+            let end = self.scanned + distance;
+            let line = within.get(self.line_start..end).unwrap_or(&[]);
             let bare = line.last() != Some(&b'\r');
             if bare && syntax == Syntax::Strict {
                 return Err(ParseError::Malformed);
             }
             self.folded |= matches!(line, [b' ' | b'\t', ..]);
-            self.line = end + 1;
-            self.seen = self.line;
+            self.line_start = end + 1;
+            self.scanned = self.line_start;
             if line.len() == usize::from(!bare) {
-                return Ok(Some(self.line));
+                return Ok(Some(self.line_start));
             }
         }
-        self.seen = within.len();
+        self.scanned = within.len();
         if text.len() > bytes_max { Err(ParseError::TooLarge) } else { Ok(None) }
     }
 
     /// Returns whether no input has been scanned yet. If so, callers try to parse the head directly
     /// and skip this search, because most heads arrive in one read.
     pub(crate) fn is_new(self) -> bool {
-        self.seen == 0
+        self.scanned == 0
     }
 
     /// Returns whether the search has found obsolete line folding (RFC 9112, section 5.2).
@@ -80,7 +81,7 @@ impl Search {
 
     /// Returns whether the search has yet to find the end of the first line.
     pub(crate) fn is_in_first_line(self) -> bool {
-        self.line == 0
+        self.line_start == 0
     }
 }
 
@@ -112,11 +113,11 @@ impl From<httparse::Error> for ParseError {
 /// The parser's progress through a message head.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub(crate) struct HeadProgress {
-    pub(crate) search: Search,
+    pub(crate) scanner: HeadScanner,
     /// Whether an empty line before the start line was skipped.
-    skipped: bool,
+    has_skipped_empty_line: bool,
     /// Whether part of the head has arrived. Only the server sets this flag.
-    pub(crate) begun: bool,
+    pub(crate) has_started: bool,
 }
 
 impl HeadProgress {
@@ -124,13 +125,13 @@ impl HeadProgress {
     /// of the head has arrived. A lone CR does not count, because it may be the start of the empty
     /// line.
     pub(crate) fn skip_empty_line(&mut self, input: &mut BytesMut) -> bool {
-        if !self.skipped && input.starts_with(b"\r\n") {
+        if !self.has_skipped_empty_line && input.starts_with(b"\r\n") {
             input.advance(2);
-            self.skipped = true;
+            self.has_skipped_empty_line = true;
         }
         match &input[..] {
             [] => false,
-            [b'\r'] => self.skipped,
+            [b'\r'] => self.has_skipped_empty_line,
             [_, ..] => true,
         }
     }
@@ -163,10 +164,10 @@ pub(crate) fn parse_request(
             return Err(ParseError::Malformed);
         }
         let method = Method::from_bytes(method.as_bytes()).map_err(|_| ParseError::Malformed)?;
-        let target = Span::of(text, target.as_bytes());
+        let target = Span::locate(text, target.as_bytes());
         Ok((len, method, target, version(minor), lines_of(text, request.headers)))
     })?;
-    let fields = Fields::from_text(cut(input, len), lines);
+    let fields = Fields::from_text(split_off_head(input, len), lines);
     let mut head = RequestHead::from_text(method, target, fields);
     if !head.target().is_ascii() {
         head.set_target(&escape(head.target()));
@@ -217,10 +218,10 @@ pub(crate) fn parse_response(
             return Err(ParseError::Malformed);
         };
         let status = StatusCode::from_u16(code).map_err(|_| ParseError::Malformed)?;
-        let phrase = Span::of(text, response.reason.unwrap_or_default().as_bytes());
+        let phrase = Span::locate(text, response.reason.unwrap_or_default().as_bytes());
         Ok((len, status, phrase, version(minor), lines_of(text, response.headers)))
     })?;
-    let fields = Fields::from_text(cut(input, len), lines);
+    let fields = Fields::from_text(split_off_head(input, len), lines);
     Ok((ResponseHead::from_text(status, phrase, fields), version))
 }
 
@@ -275,7 +276,7 @@ pub(crate) fn parse_trailers(
             return Err(ParseError::Malformed);
         }
     };
-    Ok(Fields::from_text(cut(input, len), lines))
+    Ok(Fields::from_text(split_off_head(input, len), lines))
 }
 
 /// Writes a request head. Known end-to-end fields are always written, and other fields only if
@@ -318,7 +319,7 @@ pub(crate) fn put_section(
         for (name, line) in fields.lines().filter(|(name, line)| keep(name, line)) {
             text.extend_from_slice(name);
             text.extend_from_slice(b": ");
-            text.extend_from_slice(fields.at(line.value));
+            text.extend_from_slice(fields.bytes_at(line.value));
             text.extend_from_slice(b"\r\n");
         }
         for line in extra.iter().filter(|line| !line.is_empty()) {
@@ -333,7 +334,7 @@ pub(crate) fn put_section(
 pub(super) fn reserve(out: &mut Outbox, fields: &Fields, body: Body) {
     let copied = match body {
         Body::None => 0,
-        Body::Length(length) => narrow(length).min(COPY_MAX),
+        Body::Length(length) => to_usize(length).min(COPY_MAX),
         Body::Chunked | Body::UntilClose => COPY_MAX,
     };
     out.reserve(size(fields) + copied);
@@ -363,13 +364,15 @@ fn with_headers<'b, T>(
 
 fn lines_of(text: &[u8], headers: &[Header<'_>]) -> Vec<Line> {
     let mut lines = Vec::with_capacity(headers.len() + SPARE_FIELDS);
-    lines.extend(headers.iter().map(|header| Line::of(text, header.name.as_bytes(), header.value)));
+    lines.extend(
+        headers.iter().map(|header| Line::locate(text, header.name.as_bytes(), header.value)),
+    );
     lines
 }
 
 /// Moves `len` bytes from `input` into a new buffer with spare capacity for a few more fields.
 /// Copying avoids keeping the whole read buffer alive for the duration of the request.
-fn cut(input: &mut BytesMut, len: usize) -> Vec<u8> {
+fn split_off_head(input: &mut BytesMut, len: usize) -> Vec<u8> {
     let mut text = Vec::with_capacity(len + SPARE_BYTES);
     text.extend_from_slice(input.get(..len).unwrap_or(&[]));
     input.advance(len);

@@ -17,19 +17,19 @@ use http::StatusCode;
 /// - `Proxy-Authenticate` and `Proxy-Authorization`. They concern the client and the proxy that
 ///   requested credentials (RFC 9110, section 11.7), which is never Pico.
 pub fn strip_hop_by_hop(fields: &mut Fields, upgrade: bool) {
-    strip(fields, upgrade, |_| false);
+    strip_fields(fields, upgrade, |_| false);
 }
 
 /// Like [`strip_hop_by_hop`], but also removes the fields whose names match the predicate `ours`.
 /// The predicate is not called for known end-to-end fields.
-pub(crate) fn strip(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> bool) {
-    let named = ConnectionOptions::by(fields);
+pub(crate) fn strip_fields(fields: &mut Fields, upgrade: bool, ours: impl Fn(&[u8]) -> bool) {
+    let named = ConnectionOptions::from_headers(fields);
     let is_upgrade = |name: &[u8]| is(name, b"upgrade");
     fields.retain_by_name(|name| {
         if is_upgrade(name) { upgrade } else { !is_hop_by_hop(name) && !ours(name) }
     });
     if !named.0.is_empty() {
-        fields.retain(|name, _| is_upgrade(name) || !named.holds(name));
+        fields.retain(|name, _| is_upgrade(name) || !named.contains(name));
     }
 }
 
@@ -98,7 +98,7 @@ pub(crate) struct ConnectionOptions(Vec<Vec<u8>>);
 impl ConnectionOptions {
     /// Collects the names from a head's `Connection` headers. They also apply to the message's
     /// trailers.
-    pub(crate) fn by(fields: &Fields) -> Self {
+    pub(crate) fn from_headers(fields: &Fields) -> Self {
         if fields.all("connection").all(|options| is(options, b"keep-alive")) {
             return Self::default();
         }
@@ -114,12 +114,12 @@ impl ConnectionOptions {
     /// Removes the fields that the `Connection` header lists from a trailer section.
     pub(crate) fn strip(&self, trailers: &mut Fields) {
         if !self.0.is_empty() {
-            trailers.retain(|name, _| !self.holds(name));
+            trailers.retain(|name, _| !self.contains(name));
         }
     }
 
     /// Returns whether `Connection` lists `name`.
-    pub(crate) fn holds(&self, name: &[u8]) -> bool {
+    pub(crate) fn contains(&self, name: &[u8]) -> bool {
         let lower =
             |other: &Vec<u8>| other.iter().copied().cmp(name.iter().map(u8::to_ascii_lowercase));
         self.0.binary_search_by(lower).is_ok()
@@ -146,7 +146,7 @@ pub(crate) fn strip_response_trailers(fields: &mut Fields) {
     if fields.get("grpc-status").is_none() {
         return strip_trailers(fields);
     }
-    strip(fields, false, |name| is_pico(name) || is(name, b"content-length"));
+    strip_fields(fields, false, |name| is_pico_header(name) || is(name, b"content-length"));
 }
 
 /// Returns whether a field is allowed in trailers. Framing, routing, hop-by-hop, forwarding,
@@ -187,54 +187,64 @@ pub(crate) fn is_allowed_in_trailers(name: &[u8]) -> bool {
         b"www-authenticate",
     ];
     let early = HEAD_ONLY.iter().any(|other| normalizes_to(name, other));
-    !early && !is_hop_by_hop(name) && !is_pico(name) && !is_forwarding_header(name)
+    !early && !is_hop_by_hop(name) && !is_pico_header(name) && !is_forwarding_header(name)
 }
 
 /// The internal header that carries the ID of the client's connection, in hexadecimal. The node
 /// that the client connected to sets it after NTLM or Negotiate authentication. The agent then
 /// keeps using the same connection to the service, to which that authentication is bound.
-pub(crate) const CONNECTION: &str = "x-pico-connection";
+pub(crate) const CONNECTION_ID_HEADER: &str = "x-pico-connection";
 
 /// The internal header that passes the client's IP address from the node to the agent when the
 /// client is behind a trusted proxy. If this header is absent, `X-Forwarded-For` contains only the
 /// client's address.
-pub(crate) const CLIENT: &str = "x-pico-client";
+pub(crate) const CLIENT_IP_HEADER: &str = "x-pico-client";
 
 /// The header in which a client sends credentials for Pico, if `Authorization` is for the service.
 /// A node passes it to the agent if it has a password that is not for the node.
-pub(crate) const AUTHORIZATION: &str = "x-pico-authorization";
+pub(crate) const PICO_AUTHORIZATION_HEADER: &str = "x-pico-authorization";
 
 /// The header of a TCP call that carries the client's address and the address it connected to.
-pub(crate) const ADDRESSES: &str = "x-pico-addresses";
+pub(crate) const ADDRESSES_HEADER: &str = "x-pico-addresses";
 
 /// The header of a TCP call that identifies the user whose token the entry node has verified.
-pub(crate) const USER: &str = "x-pico-user";
+pub(crate) const USER_HEADER: &str = "x-pico-user";
 
 /// The internal header that carries the identity in a session that the entry node has verified.
-pub(crate) const IDENTITY: &str = "x-pico-identity";
+pub(crate) const IDENTITY_HEADER: &str = "x-pico-identity";
 
 /// The internal header by which the nodes on a call's path announce that they keep forwarding the
 /// request body after the end of the response.
-pub(crate) const DUPLEX: &str = "x-pico-duplex";
+pub(crate) const DUPLEX_HEADER: &str = "x-pico-duplex";
 
 /// The internal response header that carries the error code when an agent denies a request, so that
 /// the node can send a browser its error page instead.
-pub(crate) const ERROR: &str = "x-pico-error";
+pub(crate) const ERROR_HEADER: &str = "x-pico-error";
 
 /// The header that negotiates and resumes a TCP connection (`spec/resumption.md`).
-pub(crate) const RESUME: &str = "x-pico-resume";
+pub(crate) const RESUME_HEADER: &str = "x-pico-resume";
 /// The header in which an attempt to resume states how long its agent has been silent.
-pub(crate) const SILENCE: &str = "x-pico-silence";
+pub(crate) const SILENCE_HEADER: &str = "x-pico-silence";
 
 /// Returns whether a field is one of the internal headers that travel to the agent's tunnel.
 pub(crate) fn is_for_agent(name: &[u8]) -> bool {
-    [CONNECTION, CLIENT, AUTHORIZATION, ADDRESSES, USER, DUPLEX, RESUME, SILENCE, IDENTITY]
-        .iter()
-        .any(|known| is(name, known.as_bytes()))
+    [
+        CONNECTION_ID_HEADER,
+        CLIENT_IP_HEADER,
+        PICO_AUTHORIZATION_HEADER,
+        ADDRESSES_HEADER,
+        USER_HEADER,
+        DUPLEX_HEADER,
+        RESUME_HEADER,
+        SILENCE_HEADER,
+        IDENTITY_HEADER,
+    ]
+    .iter()
+    .any(|known| is(name, known.as_bytes()))
 }
 
 /// Returns whether a field name is reserved for Pico (`x-pico-*`).
-pub(crate) fn is_pico(name: &[u8]) -> bool {
+pub(crate) fn is_pico_header(name: &[u8]) -> bool {
     name.get(..7).is_some_and(|start| normalizes_to(start, b"x-pico-"))
 }
 

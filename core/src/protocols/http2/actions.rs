@@ -14,7 +14,7 @@ pub(super) trait CommonAction: PartialEq {
 
     fn data(stream: StreamId, bytes: BytesMut, end: bool) -> Self;
     fn trailers(stream: StreamId, fields: Fields) -> Self;
-    fn taken(stream: StreamId, count: usize) -> Self;
+    fn written(stream: StreamId, count: usize) -> Self;
     /// Creates the action for a completed exchange.
     fn finished(stream: StreamId) -> Self;
     /// Creates the action for a failed exchange. `started` is whether the peer may have processed
@@ -24,7 +24,7 @@ pub(super) trait CommonAction: PartialEq {
 
     /// If this is a `Data` action, returns its stream, its bytes and its `end` flag.
     fn as_data(&mut self) -> Option<(StreamId, &mut BytesMut, &mut bool)>;
-    fn as_taken(&mut self) -> Option<(StreamId, &mut usize)>;
+    fn as_written(&mut self) -> Option<(StreamId, &mut usize)>;
 }
 
 macro_rules! common {
@@ -42,7 +42,7 @@ macro_rules! common {
                 Self::Trailers(stream, fields)
             }
 
-            fn taken(stream: StreamId, count: usize) -> Self {
+            fn written(stream: StreamId, count: usize) -> Self {
                 Self::Taken(stream, count)
             }
 
@@ -65,7 +65,7 @@ macro_rules! common {
                 None
             }
 
-            fn as_taken(&mut self) -> Option<(StreamId, &mut usize)> {
+            fn as_written(&mut self) -> Option<(StreamId, &mut usize)> {
                 if let Self::Taken(stream, count) = self { Some((*stream, count)) } else { None }
             }
         }
@@ -94,10 +94,10 @@ pub(super) fn push_data<A: CommonAction>(
     actions.push_back(A::data(id, more, last));
 }
 
-pub(super) fn push_taken<A: CommonAction>(actions: &mut VecDeque<A>, id: StreamId, count: usize) {
-    match actions.back_mut().and_then(A::as_taken) {
+pub(super) fn push_written<A: CommonAction>(actions: &mut VecDeque<A>, id: StreamId, count: usize) {
+    match actions.back_mut().and_then(A::as_written) {
         Some((other, taken)) if other == id => *taken += count,
-        _ => actions.push_back(A::taken(id, count)),
+        _ => actions.push_back(A::written(id, count)),
     }
 }
 

@@ -14,12 +14,12 @@ use super::StreamId;
 use super::connection::{Connection, Side};
 use super::ending::Lifecycle;
 use super::flow::Incoming;
-use super::frame::{Code, MAX_31};
+use super::frame::{ErrorCode, U31_MAX};
+use super::liveness::LivenessState;
 use super::receiving::Event;
 use super::section::{ParseError, SHORT_BODY, Section};
 use super::settings;
-use super::shared_window::claim;
-use super::silence::Silence;
+use super::shared_window::window_to_reserve;
 use super::stream::Timeout;
 use crate::basics::limits::Limits;
 use crate::basics::outbox::Outbox;
@@ -135,7 +135,7 @@ impl Machine {
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
         let mut conn = Connection::new(now, limits, Side::Client);
         conn.sender.outbox.put(super::PREFACE);
-        conn.set(&[
+        conn.send_settings(&[
             (settings::ENABLE_PUSH, 0),
             (settings::INITIAL_WINDOW_SIZE, conn.stream_window()),
             (settings::MAX_HEADER_LIST_SIZE, settings::header_list_size(&conn.limits)),
@@ -177,21 +177,21 @@ impl Machine {
         let streams = self.conn.streams.len() + self.conn.pending_resets.len();
         let full =
             streams >= usize::try_from(self.conn.streams_max).ok()? || self.conn.sender.window <= 0;
-        let next = if self.conn.last == 0 { 1 } else { self.conn.last + 2 };
+        let next = if self.conn.last_stream_id == 0 { 1 } else { self.conn.last_stream_id + 2 };
         (!full && !self.is_draining()).then_some(next)
     }
 
     /// Returns whether the body of a request with this head can share the connection's send window
     /// with the open requests, even if the server leaves some of these bodies unread.
     pub(crate) fn has_window_for(&self, head: &RequestHead) -> bool {
-        self.conn.has_window_for(claim(&head.fields))
+        self.conn.has_window_for(window_to_reserve(&head.fields))
     }
 
     /// Cancels a request and resets its stream.
     fn abort(&mut self, id: StreamId) {
-        let Some(stream) = self.conn.forget(id) else { return };
-        if stream.answered {
-            self.conn.reset(id, Code::Cancel);
+        let Some(stream) = self.conn.remove_stream(id) else { return };
+        if stream.has_final_response {
+            self.conn.reset(id, ErrorCode::Cancel);
         } else {
             self.conn.pending_resets.add(id);
             self.conn.put_resets();
@@ -201,20 +201,22 @@ impl Machine {
     /// Returns whether the connection is closing or has run out of stream IDs, so that new requests
     /// need another connection.
     pub fn is_draining(&self) -> bool {
-        self.conn.eof || self.conn.lifecycle != Lifecycle::Open || self.conn.last >= MAX_31 - 1
+        self.conn.eof
+            || self.conn.lifecycle != Lifecycle::Open
+            || self.conn.last_stream_id >= U31_MAX - 1
     }
 
     /// Returns whether the server has sent a valid HTTP/2 frame. If the connection fails before
     /// that, the server may not support HTTP/2.
     pub fn has_received_preface(&self) -> bool {
-        self.conn.greeted
+        self.conn.has_received_frame
     }
 
     /// Returns whether the server is unresponsive: it has sent nothing for a while, even after a
     /// liveness probe. It may be overloaded or unreachable. Prefer another connection until the
     /// server sends data again.
     pub fn is_unresponsive(&self) -> bool {
-        self.conn.silence == Silence::Unresponsive
+        self.conn.liveness == LivenessState::Unresponsive
     }
 
     /// Returns whether no request is in progress and the outbox is empty.
@@ -236,72 +238,79 @@ impl Machine {
         }
         let read_timeout = self.conn.limits.response_timeout;
         let window = self.conn.stream_window();
-        let stream = self.conn.open(id, Incoming::expected(window));
+        let stream = self.conn.open_stream(id, Incoming::awaiting_head(window));
         stream.is_head = head.method == Method::HEAD;
         stream.is_grpc = super::is_grpc(&head.fields);
         stream.read_timeout = read_timeout;
-        stream.claim = (!end).then(|| claim(&head.fields));
+        stream.reserved_window = (!end).then(|| window_to_reserve(&head.fields));
         let length = framing::content_length(&head.fields);
         let begun = length.is_ok_and(|length| stream.outgoing.begin(length, end).is_ok());
         if !begun {
             return self.conn.fail(id, Reason::BadFraming, false);
         }
         let sender = &mut self.conn.sender;
-        let named = ConnectionOptions::by(&head.fields);
-        sender.begin();
-        sender.field(b":method", head.method.as_str().as_bytes());
-        sender.field(b":scheme", self.scheme.as_bytes());
+        let named = ConnectionOptions::from_headers(&head.fields);
+        sender.begin_block();
+        sender.encode_field(b":method", head.method.as_str().as_bytes());
+        sender.encode_field(b":scheme", self.scheme.as_bytes());
         if let Some(host) = head.fields.get("host") {
-            sender.field(b":authority", host);
+            sender.encode_field(b":authority", host);
         }
-        sender.field(b":path", head.target());
+        sender.encode_field(b":path", head.target());
         for (name, value) in head.fields.iter() {
             let is = |other: &[u8]| name.eq_ignore_ascii_case(other);
-            let hop = rules::is_hop_by_hop(name) || named.holds(name) || is(b"upgrade");
+            let hop = rules::is_hop_by_hop(name) || named.contains(name) || is(b"upgrade");
             if !hop && !is(b"host") {
-                sender.field(name, value);
+                sender.encode_field(name, value);
             }
         }
         if rules::keeps_trailers(&head.fields) {
-            sender.field(b"te", b"trailers");
+            sender.encode_field(b"te", b"trailers");
         }
         sender.put_block(id, end);
-        self.conn.start_silence_timer();
+        self.conn.start_liveness_timer();
     }
 
     fn read(&mut self) {
         while let Some(Event { stream, section, end }) = self.conn.next_event() {
-            let heard = match self.conn.live(stream) {
-                Some(known) if known.incoming.is_expected() => self.respond(stream, section, end),
-                _ => self.conn.take_trailers(stream, section, end),
+            let heard = match self.conn.live_stream(stream) {
+                Some(known) if known.incoming.is_awaiting_head() => {
+                    self.on_response_head(stream, section, end)
+                }
+                _ => self.conn.on_trailers(stream, section, end),
             };
             let code = match heard {
                 Ok(()) => {
                     // If flow-control credit was granted before the response head arrived, the body
                     // timeout starts now.
-                    self.conn.watch(stream);
+                    self.conn.schedule_stream_timeout(stream);
                     continue;
                 }
-                Err(ParseError::Malformed(_)) => Code::Protocol,
-                Err(ParseError::Late) => Code::StreamClosed,
+                Err(ParseError::Malformed(_)) => ErrorCode::Protocol,
+                Err(ParseError::AfterEndStream) => ErrorCode::StreamClosed,
                 // The headers exceed the limits, so later hops would not accept them either.
-                Err(ParseError::Refused(_)) => Code::Cancel,
+                Err(ParseError::Refused(_)) => ErrorCode::Cancel,
             };
             if let Err(code) = self.conn.stream_error(stream, code) {
-                self.conn.refuse(code);
+                self.conn.connection_error(code);
             }
         }
     }
 
     /// Handles a received response head.
-    fn respond(&mut self, id: StreamId, section: Section, end: bool) -> Result<(), ParseError> {
+    fn on_response_head(
+        &mut self,
+        id: StreamId,
+        section: Section,
+        end: bool,
+    ) -> Result<(), ParseError> {
         let stall = self.conn.limits.stall_timeout;
         let now = self.conn.clock.now();
-        let Some(stream) = self.conn.live(id) else { return Ok(()) };
+        let Some(stream) = self.conn.live_stream(id) else { return Ok(()) };
         let mut head = section.into_response()?;
         if head.status.is_informational() {
-            stream.interim += 1;
-            if end || stream.interim > INTERIM_MAX {
+            stream.interim_count += 1;
+            if end || stream.interim_count > INTERIM_MAX {
                 return Err(ParseError::Malformed("interim responses end the stream or never end"));
             }
             self.conn.actions.push_back(Action::Response { stream: id, head, end });
@@ -315,7 +324,7 @@ impl Machine {
             Err(_) => return Err(ParseError::Malformed("content-length is invalid")),
         };
         head.fields.retain(|name, _| !rules::resembles_framing_header(name));
-        stream.answered = true;
+        stream.has_final_response = true;
         (stream.read_timeout, stream.read_wait_start) = (stall, now);
         stream.duplex = !stream.outgoing.is_forwarded() && rules::accepts_request_body(&head);
         stream.incoming.begin(length, end).map_err(|_| ParseError::Malformed(SHORT_BODY))?;
@@ -339,20 +348,20 @@ impl crate::Machine for Machine {
         let mut named = None;
         let moved = match input {
             Input::Received(bytes) => {
-                self.conn.end_silence();
+                self.conn.mark_responsive();
                 self.conn.receive(bytes);
                 self.read();
-                Activity::In
+                Activity::Received
             }
             Input::Eof | Input::Truncated => {
-                self.conn.end_input();
+                self.conn.on_eof();
                 Activity::Neither
             }
             Input::Lost => {
                 self.conn.close_lost(Reason::ConnectionLost);
                 Activity::Neither
             }
-            Input::Sent(count) => self.conn.sent(count),
+            Input::Sent(count) => self.conn.on_sent(count),
             Input::Request { stream, head, end } => {
                 self.request(stream, &head, end);
                 Activity::Submitted
@@ -372,7 +381,7 @@ impl crate::Machine for Machine {
                 Activity::Neither
             }
             Input::Credit(stream, count) => {
-                self.conn.credit(stream, count);
+                self.conn.add_credit(stream, count);
                 named = Some(stream);
                 Activity::Neither
             }
@@ -381,27 +390,28 @@ impl crate::Machine for Machine {
                 Activity::Neither
             }
         };
-        self.conn.settle(moved);
+        self.conn.advance(moved);
         if let Some(stream) = named {
-            self.conn.watch(stream);
+            self.conn.schedule_stream_timeout(stream);
         }
     }
 
     fn tick(&mut self, now: Instant) {
         self.conn.clock.advance(now);
         while self.conn.on_timeout() {
-            self.conn.settle(Activity::Neither);
+            self.conn.advance(Activity::Neither);
         }
         while let Some((id, late)) = self.conn.next_timeout() {
-            let answered = self.conn.live(id).is_some_and(|stream| stream.answered);
+            let answered =
+                self.conn.live_stream(id).is_some_and(|stream| stream.has_final_response);
             let reason = match late {
                 Timeout::Read if answered => Reason::BodyTimeout,
                 Timeout::Read => Reason::UpstreamTimeout,
                 Timeout::Write | Timeout::Linger => Reason::WriteTimeout,
             };
-            self.conn.reset(id, Code::Cancel);
+            self.conn.reset(id, ErrorCode::Cancel);
             self.conn.fail(id, reason, true);
-            self.conn.settle(Activity::Neither);
+            self.conn.advance(Activity::Neither);
         }
     }
 

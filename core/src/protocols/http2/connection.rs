@@ -5,19 +5,19 @@
 //! logic that depends on message heads. The *parent* is the component that owns the state machine.
 
 use super::StreamId;
-use super::actions::{CommonAction, push_data, push_taken};
+use super::actions::{CommonAction, push_data, push_written};
 use super::budget::TokenBucket;
 use super::ending::{Lifecycle, Timer};
-use super::flow::{Incoming, LengthMismatch, Outgoing, Piece};
-use super::frame::{self, Code, Kind};
+use super::flow::{BodyPart, Incoming, LengthMismatch, Outgoing};
+use super::frame::{self, ErrorCode, Kind};
 use super::hpack::Decoder;
+use super::liveness::{LivenessState, UNRESPONSIVE_TIMEOUT};
 use super::pending_resets::PendingResets;
-use super::receiving::{Block, Reading};
+use super::receiving::{PartialHeaderBlock, ReadState};
 use super::section::{ParseError, SHORT_BODY, Section};
 use super::sending::Sender;
 use super::settings;
-use super::silence::{Silence, UNRESPONSIVE_TIMEOUT};
-use super::stream::{Progress, Stream, Upgrade};
+use super::stream::{SendProgress, Stream, Upgrade};
 use super::violation::Violation;
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
@@ -40,23 +40,23 @@ pub(super) struct Connection<A> {
     /// The timer queue for per-stream timeouts.
     pub(super) stream_timers: TimerQueue<StreamId>,
     pub(super) input: BytesMut,
-    pub(super) reading: Reading,
+    pub(super) read_state: ReadState,
     /// Whether the peer has sent a valid HTTP/2 frame.
-    pub(super) greeted: bool,
-    pub(super) silence: Silence,
+    pub(super) has_received_frame: bool,
+    pub(super) liveness: LivenessState,
     /// Maximum time for a server to acknowledge a liveness probe before its gRPC streams fail.
     pub(super) unresponsive_timeout: Duration,
     /// The incomplete header block that is waiting for CONTINUATION frames.
-    pub(super) block: Option<Block>,
+    pub(super) partial_header_block: Option<PartialHeaderBlock>,
     pub(super) decoder: Decoder,
     /// The field count and byte size of the previous request head, used to preallocate the next
     /// one.
     pub(super) size_hint: (usize, usize),
     /// The number of SETTINGS frames that the peer has not acknowledged yet.
-    pub(super) unacknowledged: u32,
+    pub(super) unacked_settings: u32,
     pub(super) pending_resets: PendingResets,
     /// Whether a frame or header block has arrived since the timers were last updated.
-    pub(super) progress: bool,
+    pub(super) has_progressed: bool,
     pub(super) sender: Sender,
     pub(super) streams: SortedMap<StreamId, Stream>,
     /// The total size of the request heads of a server's open streams.
@@ -68,23 +68,23 @@ pub(super) struct Connection<A> {
     pub(super) canceled: SortedSet<StreamId>,
     /// Recently reset streams. Their frames are ignored, because the peer may have sent them before
     /// it received the reset.
-    pub(super) ignored: VecDeque<StreamId>,
+    pub(super) recently_reset: VecDeque<StreamId>,
     /// The ID of the most recently opened stream.
-    pub(super) last: StreamId,
+    pub(super) last_stream_id: StreamId,
     /// The connection's receive window: the number of bytes that the peer may send across all
     /// streams.
-    pub(super) window: usize,
+    pub(super) receive_window: usize,
     /// The peer's limit on concurrent streams.
     pub(super) streams_max: u32,
-    pub(super) resets: TokenBucket,
-    pub(super) frames: TokenBucket,
+    pub(super) reset_budget: TokenBucket,
+    pub(super) frame_budget: TokenBucket,
     pub(super) actions: VecDeque<A>,
     pub(super) lifecycle: Lifecycle,
     pub(super) eof: bool,
     /// The deadline for discarding the peer's input during a lingering close.
     pub(super) discard_until: Option<Instant>,
     /// The number of unsent bytes that were discarded when the connection closed.
-    pub(super) lost: usize,
+    pub(super) discarded_bytes: usize,
 }
 
 /// The role of this end of the connection.
@@ -96,7 +96,8 @@ pub(super) enum Side {
 
 impl<A: CommonAction> Connection<A> {
     pub(super) fn new(now: Instant, limits: Arc<Limits>, side: Side) -> Self {
-        let reading = if side == Side::Server { Reading::Preface } else { Reading::Settings };
+        let read_state =
+            if side == Side::Server { ReadState::Preface } else { ReadState::Settings };
         let mut conn = Self {
             limits,
             clock: Monotonic::starting_at(now),
@@ -104,32 +105,32 @@ impl<A: CommonAction> Connection<A> {
             timers: Timers::new(),
             stream_timers: TimerQueue::new(),
             input: BytesMut::new(),
-            reading,
-            greeted: false,
-            silence: Silence::None,
+            read_state,
+            has_received_frame: false,
+            liveness: LivenessState::Responsive,
             unresponsive_timeout: UNRESPONSIVE_TIMEOUT,
-            block: None,
+            partial_header_block: None,
             decoder: Decoder::default(),
             size_hint: (0, 0),
-            unacknowledged: 0,
+            unacked_settings: 0,
             pending_resets: PendingResets::new(now),
-            progress: false,
+            has_progressed: false,
             sender: Sender::new(),
             streams: SortedMap::new(),
             head_bytes: 0,
             violations: Vec::new(),
             canceled: SortedSet::new(),
-            ignored: VecDeque::new(),
-            last: 0,
-            window: WINDOW,
+            recently_reset: VecDeque::new(),
+            last_stream_id: 0,
+            receive_window: INITIAL_WINDOW,
             streams_max: STREAMS_MAX,
-            resets: TokenBucket::for_resets(now),
-            frames: TokenBucket::for_frames(now),
+            reset_budget: TokenBucket::for_resets(now),
+            frame_budget: TokenBucket::for_frames(now),
             actions: VecDeque::new(),
             lifecycle: Lifecycle::Open,
             eof: false,
             discard_until: None,
-            lost: 0,
+            discarded_bytes: 0,
         };
         conn.timers.set(Timer::Frame, now + conn.limits.head_timeout);
         conn
@@ -139,19 +140,19 @@ impl<A: CommonAction> Connection<A> {
     /// body's consumer has granted no credit yet.
     pub(super) fn stream_window(&self) -> usize {
         // Never go below the default window, which the peer may use until it receives our SETTINGS.
-        self.limits.window_bytes.max(WINDOW)
+        self.limits.window_bytes.max(INITIAL_WINDOW)
     }
 
     /// Sends a SETTINGS frame. The peer's acknowledgment proves that it has read all earlier
     /// frames.
-    pub(super) fn set(&mut self, settings: &[(u16, usize)]) {
+    pub(super) fn send_settings(&mut self, settings: &[(u16, usize)]) {
         settings::put(&mut self.sender.outbox, settings);
-        self.unacknowledged += 1;
+        self.unacked_settings += 1;
     }
 
     /// Opens a stream in both directions.
-    pub(super) fn open(&mut self, id: StreamId, incoming: Incoming) -> &mut Stream {
-        self.last = id;
+    pub(super) fn open_stream(&mut self, id: StreamId, incoming: Incoming) -> &mut Stream {
+        self.last_stream_id = id;
         let outgoing = Outgoing::new(self.sender.stream_window);
         let stream = Stream::new(self.clock.now(), incoming, outgoing);
         self.timers.clear(Timer::Idle);
@@ -164,18 +165,19 @@ impl<A: CommonAction> Connection<A> {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         while let Some(piece) = stream.incoming.take() {
             match piece {
-                Piece::Data(bytes, end) => push_data(&mut self.actions, id, bytes, end),
-                Piece::Trailers(fields) => self.actions.push_back(A::trailers(id, fields)),
+                BodyPart::Data(bytes, end) => push_data(&mut self.actions, id, bytes, end),
+                BodyPart::Trailers(fields) => self.actions.push_back(A::trailers(id, fields)),
             }
         }
-        self.check_over(id);
+        self.check_finished(id);
     }
 
     /// Sends `WINDOW_UPDATE` for a stream if its window should grow. Call this only between frames,
     /// so that the output does not depend on how the input was split across reads.
-    pub(super) fn grant(&mut self, id: StreamId) {
+    pub(super) fn send_window_update(&mut self, id: StreamId) {
         let least = self.stream_window();
-        let more = self.streams.get_mut(&id).map_or(0, |stream| stream.incoming.grant(least));
+        let more =
+            self.streams.get_mut(&id).map_or(0, |stream| stream.incoming.take_window_update(least));
         if more > 0 {
             let out = &mut self.sender.outbox;
             frame::put(out, Kind::WindowUpdate, 0, id, &more.to_be_bytes());
@@ -183,14 +185,14 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Adds `more` bytes of flow-control credit from the consumer of a stream's incoming body.
-    pub(super) fn credit(&mut self, id: StreamId, more: usize) {
+    pub(super) fn add_credit(&mut self, id: StreamId, more: usize) {
         let now = self.clock.now();
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        if stream.incoming.credit(more) {
+        if stream.incoming.add_credit(more) {
             stream.read_wait_start = now;
         }
         self.deliver(id);
-        self.grant(id);
+        self.send_window_update(id);
     }
 
     /// Queues a piece of a stream's outgoing body.
@@ -204,12 +206,12 @@ impl<A: CommonAction> Connection<A> {
             stream.write_wait_start = now;
         }
         if stream.outgoing.bodiless && !bytes.is_empty() {
-            push_taken(&mut self.actions, id, bytes.len());
+            push_written(&mut self.actions, id, bytes.len());
         }
         let written = stream.outgoing.write(bytes);
         let written =
             written.and_then(|()| if end { stream.outgoing.finish(None) } else { Ok(()) });
-        self.wrote(id, written);
+        self.after_write(id, written);
     }
 
     /// Ends a stream's outgoing body with trailers.
@@ -228,78 +230,78 @@ impl<A: CommonAction> Connection<A> {
         }
         let trailers = Some(fields).filter(|fields| !fields.is_empty());
         let written = stream.outgoing.finish(trailers);
-        self.wrote(id, written);
+        self.after_write(id, written);
     }
 
     /// Schedules the stream for sending, or resets it if the body's length differs from the
     /// declared length.
-    fn wrote(&mut self, id: StreamId, written: Result<(), LengthMismatch>) {
+    fn after_write(&mut self, id: StreamId, written: Result<(), LengthMismatch>) {
         if written.is_ok() {
-            return self.sender.wake(id);
+            return self.sender.mark_ready(id);
         }
-        self.reset(id, Code::Internal);
+        self.reset(id, ErrorCode::Internal);
         self.fail(id, Reason::BadResponse, true);
     }
 
     /// Returns the stream unless it is unknown or closed.
-    pub(super) fn live(&mut self, id: StreamId) -> Option<&mut Stream> {
+    pub(super) fn live_stream(&mut self, id: StreamId) -> Option<&mut Stream> {
         self.streams.get_mut(&id).filter(|stream| !stream.is_closed())
     }
 
     /// Moves frames from the ready streams to the outbox, round-robin, until the outbox is full.
     pub(super) fn send_ready(&mut self) {
         while self.sender.outbox.len() < self.limits.outbox_bytes
-            && let Some(id) = self.sender.next_turn()
+            && let Some(id) = self.sender.next_ready_stream()
         {
             let now = self.clock.now();
             let Some(stream) = self.streams.get_mut(&id) else {
-                self.sender.rest(id);
+                self.sender.mark_blocked(id);
                 continue;
             };
             let last = if let Some((len, last)) = self.sender.put_data(id, &mut stream.outgoing) {
                 // Refill the flood-protection bucket for useful data. A frame that is small only
                 // because the peer keeps its window small earns no tokens.
                 if len >= SMALL_WINDOW || !stream.outgoing.has_pending() {
-                    self.frames.earn(2);
+                    self.frame_budget.add_tokens(2);
                 }
                 last
             } else if let Some(fields) = stream.outgoing.take_trailers() {
-                self.sender.begin();
-                fields.iter().for_each(|(name, value)| self.sender.field(name, value));
+                self.sender.begin_block();
+                fields.iter().for_each(|(name, value)| self.sender.encode_field(name, value));
                 self.sender.put_block(id, true);
                 true
             } else {
-                self.sender.rest(id);
-                if stream.lingers.is_some() {
+                self.sender.mark_blocked(id);
+                if stream.linger_timeout.is_some() {
                     // The stream now waits for more request data to be submitted, rather than for
                     // the peer's window. That wait has its own timeout, so reschedule the timer.
-                    self.watch(id);
+                    self.schedule_stream_timeout(id);
                 }
                 continue;
             };
             stream.write_wait_start = now;
-            self.sender.turn = id;
+            self.sender.last_scheduled = id;
             if last {
-                self.sender.rest(id);
+                self.sender.mark_blocked(id);
                 self.on_send_end(id);
             }
         }
     }
 
     /// Handles received trailers, which end the incoming body.
-    pub(super) fn take_trailers(
+    pub(super) fn on_trailers(
         &mut self,
         id: StreamId,
         section: Section,
         end: bool,
     ) -> Result<(), ParseError> {
         let side = self.side;
-        let Some(stream) = self.live(id) else { return Ok(()) };
+        let Some(stream) = self.live_stream(id) else { return Ok(()) };
         if !stream.incoming.is_open() {
-            return Err(ParseError::Late);
+            return Err(ParseError::AfterEndStream);
         }
         let fields = section.into_trailers(side)?;
-        if !end || stream.upgrade != Upgrade::No {
+        if !end || stream.upgrade != Upgrade::None {
             return Err(ParseError::Malformed(
                 "trailers do not end the stream, or end a WebSocket",
             ));
@@ -312,46 +314,48 @@ impl<A: CommonAction> Connection<A> {
 
     /// Handles `count` bytes that the socket has accepted, and updates the streams that they belong
     /// to.
-    pub(super) fn sent(&mut self, count: usize) -> Activity {
-        let moved = self.sender.sent(count);
+    pub(super) fn on_sent(&mut self, count: usize) -> Activity {
+        let moved = self.sender.on_sent(count);
         while let Some(mark) = self.sender.next_sent() {
             let Some(stream) = self.streams.get_mut(&mark.stream) else { continue };
-            stream.progress = stream.progress.max(Progress::Begun);
-            if mark.last {
-                (stream.progress, stream.read_wait_start) = (Progress::Sent, self.clock.now());
+            stream.send_progress = stream.send_progress.max(SendProgress::Partial);
+            if mark.ends_stream {
+                (stream.send_progress, stream.read_wait_start) =
+                    (SendProgress::Sent, self.clock.now());
             }
-            if mark.taken > 0 {
-                if stream.lingers.is_none() {
+            if mark.body_bytes > 0 {
+                if stream.linger_timeout.is_none() {
                     // A peer that accepts data is not idle, even if it has nothing to send.
                     stream.read_wait_start = self.clock.now();
                 }
-                push_taken(&mut self.actions, mark.stream, mark.taken);
+                push_written(&mut self.actions, mark.stream, mark.body_bytes);
             }
-            self.check_over(mark.stream);
-            if mark.last && self.side == Side::Client {
-                self.watch(mark.stream);
+            self.check_finished(mark.stream);
+            if mark.ends_stream && self.side == Side::Client {
+                self.schedule_stream_timeout(mark.stream);
             }
         }
-        if moved { Activity::Out } else { Activity::Neither }
+        if moved { Activity::Sent } else { Activity::Neither }
     }
 
     /// Emits `Finished` and removes the stream if both directions are complete and fully sent.
-    fn check_over(&mut self, id: StreamId) {
-        let over = |stream: &Stream| stream.progress == Progress::Sent && stream.is_forwarded();
+    fn check_finished(&mut self, id: StreamId) {
+        let over =
+            |stream: &Stream| stream.send_progress == SendProgress::Sent && stream.is_forwarded();
         if self.streams.get(&id).is_some_and(over) {
-            if self.forget(id).is_some_and(|stream| !stream.refused) {
-                self.resets.earn(1);
+            if self.remove_stream(id).is_some_and(|stream| !stream.refused) {
+                self.reset_budget.add_tokens(1);
             }
             self.actions.push_back(A::finished(id));
         }
     }
 
     /// Removes a stream's state without sending a frame or emitting an action.
-    pub(super) fn forget(&mut self, id: StreamId) -> Option<Stream> {
+    pub(super) fn remove_stream(&mut self, id: StreamId) -> Option<Stream> {
         let stream = self.streams.remove(&id)?;
         self.head_bytes -= stream.head_bytes;
         self.stream_timers.forget(id);
-        self.sender.rest(id);
+        self.sender.mark_blocked(id);
         Some(stream)
     }
 
@@ -381,12 +385,12 @@ impl<A: CommonAction> Connection<A> {
 
     /// Returns whether the connection was closed with unsent data in the outbox.
     pub(super) fn was_truncated(&self) -> bool {
-        self.lost > 0
+        self.discarded_bytes > 0
     }
 }
 
 /// The protocol's initial flow-control window. It is also the minimum receive window of a stream.
-pub(super) const WINDOW: usize = 65_535;
+pub(super) const INITIAL_WINDOW: usize = 65_535;
 
 /// The limit on concurrent streams that is assumed until the peer announces one (RFC 9113, section
 /// 6.5.2).

@@ -5,71 +5,79 @@ use super::StreamId;
 use super::actions::CommonAction;
 use super::connection::{Connection, SMALL_WINDOW, Side};
 use super::ending::{Lifecycle, SHUTDOWN_PING};
-use super::frame::{self, ACK, Code, Head, Kind, MAX_31};
+use super::frame::{self, ACK, ErrorCode, FrameHeader, Kind, U31_MAX};
 use super::settings;
 use core::time::Duration;
 
 impl<A: CommonAction> Connection<A> {
     /// Handles a frame that carries neither headers nor data.
-    pub(super) fn control(&mut self, head: Head, payload: &[u8]) -> Result<(), Code> {
+    pub(super) fn on_control_frame(
+        &mut self,
+        head: FrameHeader,
+        payload: &[u8],
+    ) -> Result<(), ErrorCode> {
         let of_connection = matches!(head.kind, Kind::Settings | Kind::Ping | Kind::GoAway);
         let of_stream = matches!(head.kind, Kind::Reset | Kind::Priority);
         if of_connection && head.stream != 0 || of_stream && head.stream == 0 {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
         match (head.kind, payload.len()) {
-            (Kind::Settings, 0) if head.has(ACK) => self.acknowledged(),
-            (Kind::Settings, len) if !head.has(ACK) && len.is_multiple_of(6) => {
-                self.spend_frame()?;
-                self.apply(payload)?;
+            (Kind::Settings, 0) if head.has_flag(ACK) => self.on_settings_ack(),
+            (Kind::Settings, len) if !head.has_flag(ACK) && len.is_multiple_of(6) => {
+                self.charge_frame_budget()?;
+                self.apply_settings(payload)?;
                 frame::put(&mut self.sender.outbox, Kind::Settings, ACK, 0, &[]);
                 Ok(())
             }
-            (Kind::Ping, 8) if head.has(ACK) => {
+            (Kind::Ping, 8) if head.has_flag(ACK) => {
                 if payload == SHUTDOWN_PING {
                     self.send_final_goaway();
                 }
-                self.spend_frame()
+                self.charge_frame_budget()
             }
             (Kind::Ping, 8) => {
                 frame::put(&mut self.sender.outbox, Kind::Ping, ACK, 0, payload);
-                self.spend_frame()
+                self.charge_frame_budget()
             }
-            (Kind::WindowUpdate, 4) => self.grow_window(head.stream, frame::number(payload)),
-            (Kind::Reset, 4) => self.take_reset(head.stream, payload),
+            (Kind::WindowUpdate, 4) => self.on_window_update(head.stream, frame::read_u31(payload)),
+            (Kind::Reset, 4) => self.on_reset_frame(head.stream, payload),
             // Only a client acts on GOAWAY. A server can ignore it, because the client then sends
             // no new requests and closes the connection after the last response.
             (Kind::GoAway, 8..) if self.side == Side::Client => {
-                self.end_requests(frame::number(payload));
+                self.on_goaway(frame::read_u31(payload));
                 Ok(())
             }
-            (Kind::Priority, 5) if frame::number(payload) == head.stream => {
+            (Kind::Priority, 5) if frame::read_u31(payload) == head.stream => {
                 let unborn = self.is_idle_stream(head.stream);
                 if unborn {
-                    Err(Code::Protocol)
+                    Err(ErrorCode::Protocol)
                 } else {
-                    self.stream_error(head.stream, Code::Protocol)
+                    self.stream_error(head.stream, ErrorCode::Protocol)
                 }
             }
-            (Kind::Priority, 5) | (Kind::GoAway, 8..) | (Kind::Other, _) => self.spend_frame(),
-            (Kind::Priority, _) if self.is_idle_stream(head.stream) => Err(Code::FrameSize),
-            (Kind::Priority, _) => self.stream_error(head.stream, Code::FrameSize),
+            (Kind::Priority, 5) | (Kind::GoAway, 8..) | (Kind::Other, _) => {
+                self.charge_frame_budget()
+            }
+            (Kind::Priority, _) if self.is_idle_stream(head.stream) => Err(ErrorCode::FrameSize),
+            (Kind::Priority, _) => self.stream_error(head.stream, ErrorCode::FrameSize),
             (Kind::Settings | Kind::Ping | Kind::WindowUpdate | Kind::Reset | Kind::GoAway, _) => {
-                Err(Code::FrameSize)
+                Err(ErrorCode::FrameSize)
             }
             // `PUSH_PROMISE` is always an error: a client cannot push, and Pico's client disables
             // server push (RFC 9113, section 8.4).
             (Kind::PushPromise | Kind::Data | Kind::Headers | Kind::Continuation, _) => {
-                Err(Code::Protocol)
+                Err(ErrorCode::Protocol)
             }
         }
     }
 
     /// Handles a SETTINGS acknowledgment, which proves that the peer has read all frames sent
     /// before those settings.
-    fn acknowledged(&mut self) -> Result<(), Code> {
-        let Some(left) = self.unacknowledged.checked_sub(1) else { return self.spend_frame() };
-        self.unacknowledged = left;
+    fn on_settings_ack(&mut self) -> Result<(), ErrorCode> {
+        let Some(left) = self.unacked_settings.checked_sub(1) else {
+            return self.charge_frame_budget();
+        };
+        self.unacked_settings = left;
         if left == 0 && self.pending_resets.is_full() {
             self.pending_resets.acknowledge();
             self.put_resets();
@@ -78,22 +86,22 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Applies the peer's settings (RFC 9113, section 6.5.2).
-    fn apply(&mut self, payload: &[u8]) -> Result<(), Code> {
+    fn apply_settings(&mut self, payload: &[u8]) -> Result<(), ErrorCode> {
         for (setting, value) in settings::parse(payload) {
             match setting {
                 settings::HEADER_TABLE_SIZE => {
                     self.sender.resize_table(usize::try_from(value).unwrap_or(usize::MAX));
                 }
                 settings::ENABLE_PUSH if value > u32::from(self.side == Side::Server) => {
-                    return Err(Code::Protocol);
+                    return Err(ErrorCode::Protocol);
                 }
                 settings::MAX_CONCURRENT_STREAMS => self.streams_max = value,
                 settings::INITIAL_WINDOW_SIZE => {
-                    let window = Some(value).filter(|value| *value <= MAX_31);
-                    self.resize_windows(i64::from(window.ok_or(Code::FlowControl)?))?;
+                    let window = Some(value).filter(|value| *value <= U31_MAX);
+                    self.resize_windows(i64::from(window.ok_or(ErrorCode::FlowControl)?))?;
                 }
                 settings::MAX_FRAME_SIZE if !(1 << 14..1 << 24).contains(&value) => {
-                    return Err(Code::Protocol);
+                    return Err(ErrorCode::Protocol);
                 }
                 _ => {}
             }
@@ -103,7 +111,7 @@ impl<A: CommonAction> Connection<A> {
 
     /// Applies a new initial window size from the peer. The change also affects open streams, whose
     /// send windows can become negative (RFC 9113, section 6.9.2).
-    fn resize_windows(&mut self, window: i64) -> Result<(), Code> {
+    fn resize_windows(&mut self, window: i64) -> Result<(), ErrorCode> {
         let more = window - core::mem::replace(&mut self.sender.stream_window, window);
         if more == 0 {
             return Ok(());
@@ -111,14 +119,14 @@ impl<A: CommonAction> Connection<A> {
         // Charge flood-protection tokens for each window size change. One SETTINGS frame can
         // contain thousands of changes, and each change touches every stream.
         for _ in 0..=self.streams.len() / STREAMS_PER_TOKEN {
-            self.spend_frame()?;
+            self.charge_frame_budget()?;
         }
         for (id, stream) in self.streams.iter_mut().filter(|(_, stream)| !stream.is_closed()) {
             stream.outgoing.window += more;
-            if stream.outgoing.window > i64::from(MAX_31) {
-                return Err(Code::FlowControl);
+            if stream.outgoing.window > i64::from(U31_MAX) {
+                return Err(ErrorCode::FlowControl);
             }
-            self.sender.wake(*id);
+            self.sender.mark_ready(*id);
         }
         // Send immediately, so that the output does not depend on how the input was split across
         // reads.
@@ -128,89 +136,89 @@ impl<A: CommonAction> Connection<A> {
 
     /// Handles `WINDOW_UPDATE` for a stream, or for the connection if `id` is 0 (RFC 9113, section
     /// 6.9).
-    fn grow_window(&mut self, id: StreamId, more: u32) -> Result<(), Code> {
+    fn on_window_update(&mut self, id: StreamId, more: u32) -> Result<(), ErrorCode> {
         if usize::try_from(more).is_ok_and(|more| more < SMALL_WINDOW) {
-            self.spend_frame()?;
+            self.charge_frame_budget()?;
         }
-        let most = i64::from(MAX_31);
+        let most = i64::from(U31_MAX);
         if id == 0 {
             let held_up = self.sender.window <= 0;
             self.sender.window += i64::from(more);
             if more == 0 || self.sender.window > most {
-                return Err(if more == 0 { Code::Protocol } else { Code::FlowControl });
+                return Err(if more == 0 { ErrorCode::Protocol } else { ErrorCode::FlowControl });
             }
             self.sender.window_max = self.sender.window_max.max(self.sender.window);
             if held_up {
                 let waiting =
                     self.streams.iter().filter(|(_, stream)| stream.outgoing.has_pending());
-                waiting.for_each(|(id, _)| self.sender.wake(*id));
+                waiting.for_each(|(id, _)| self.sender.mark_ready(*id));
                 self.send_ready();
             }
             return Ok(());
         }
         if self.is_idle_stream(id) {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
-        let Some(stream) = self.live(id) else { return Ok(()) };
+        let Some(stream) = self.live_stream(id) else { return Ok(()) };
         stream.outgoing.window += i64::from(more);
         if more == 0 {
-            return self.stream_error(id, Code::Protocol);
+            return self.stream_error(id, ErrorCode::Protocol);
         }
         if stream.outgoing.window > most {
-            return self.stream_error(id, Code::FlowControl);
+            return self.stream_error(id, ErrorCode::FlowControl);
         }
-        self.sender.wake(id);
+        self.sender.mark_ready(id);
         self.send_ready();
         Ok(())
     }
 
     /// Handles a `RST_STREAM` frame from the peer.
-    fn take_reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Code> {
+    fn on_reset_frame(&mut self, id: StreamId, payload: &[u8]) -> Result<(), ErrorCode> {
         if self.is_idle_stream(id) {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
         self.pending_resets.forget(id);
-        let refused = payload == Code::RefusedStream.number().to_be_bytes();
+        let refused = payload == ErrorCode::RefusedStream.to_u32().to_be_bytes();
         // Resets of our own requests are not rate-limited: a server cannot reset more streams than
         // we open. Neither is a client that waited before it canceled. Like a client whose request
         // completes, it is limited by the number of concurrent streams.
         let now = self.clock.now();
         let is_free = self.streams.get(&id).is_some_and(|stream| {
-            let waited = stream.answered || now >= stream.opened + RAPID_RESET;
+            let waited = stream.has_final_response || now >= stream.opened_at + RAPID_RESET;
             self.side == Side::Client || waited && !stream.is_closed()
         });
         self.stop_lingering(id);
         self.fail(id, self.abandoned_reason(), !refused);
         if !is_free {
-            return self.spend_reset();
+            return self.charge_reset_budget();
         }
         // Some clients send a PING with each reset.
-        self.frames.earn(1);
+        self.frame_budget.add_tokens(1);
         Ok(())
     }
 
     /// Handles a stream error that the peer caused: resets the stream and emits an action that
     /// reports the failure.
-    pub(super) fn stream_error(&mut self, id: StreamId, code: Code) -> Result<(), Code> {
+    pub(super) fn stream_error(&mut self, id: StreamId, code: ErrorCode) -> Result<(), ErrorCode> {
         self.reset(id, code);
         self.fail(id, self.reason_for(code), true);
-        self.spend_reset()
+        self.charge_reset_budget()
     }
 
     /// Returns whether a stream is in the idle state, meaning that it was never opened. Always
     /// `false` in the last phase of a graceful shutdown, when new stream IDs are no longer tracked.
     pub(super) fn is_idle_stream(&self, id: StreamId) -> bool {
-        self.lifecycle != Lifecycle::Draining && (id > self.last || id.is_multiple_of(2))
+        self.lifecycle != Lifecycle::Draining && (id > self.last_stream_id || id.is_multiple_of(2))
     }
 
-    pub(super) fn spend_reset(&mut self) -> Result<(), Code> {
-        let may = self.resets.spend(self.clock.now());
-        if may { Ok(()) } else { Err(Code::EnhanceYourCalm) }
+    pub(super) fn charge_reset_budget(&mut self) -> Result<(), ErrorCode> {
+        let may = self.reset_budget.try_acquire(self.clock.now());
+        if may { Ok(()) } else { Err(ErrorCode::EnhanceYourCalm) }
     }
 
-    pub(super) fn spend_frame(&mut self) -> Result<(), Code> {
-        let may = self.frames.spend(self.clock.now());
-        if may { Ok(()) } else { Err(Code::EnhanceYourCalm) }
+    pub(super) fn charge_frame_budget(&mut self) -> Result<(), ErrorCode> {
+        let may = self.frame_budget.try_acquire(self.clock.now());
+        if may { Ok(()) } else { Err(ErrorCode::EnhanceYourCalm) }
     }
 }
 

@@ -11,8 +11,8 @@
 use super::StreamId;
 use super::actions::CommonAction;
 use super::connection::{Connection, Side};
-use super::frame::{self, Code, Kind};
-use super::stream::{Progress, Upgrade};
+use super::frame::{self, ErrorCode, Kind};
+use super::stream::{SendProgress, Upgrade};
 use core::time::Duration;
 
 impl<A: CommonAction> Connection<A> {
@@ -20,10 +20,10 @@ impl<A: CommonAction> Connection<A> {
     pub(super) fn on_send_end(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         if self.side == Side::Client {
-            stream.lingers = None;
+            stream.linger_timeout = None;
             return self.deliver(id);
         }
-        if stream.upgrade == Upgrade::Granted {
+        if stream.upgrade == Upgrade::Accepted {
             return;
         }
         if stream.duplex {
@@ -32,7 +32,7 @@ impl<A: CommonAction> Connection<A> {
         stream.incoming.discard();
         if stream.incoming.is_open() && stream.is_grpc {
             // gRPC clients expect the reset immediately.
-            self.reset(id, Code::NoError);
+            self.reset(id, ErrorCode::NoError);
         } else if stream.incoming.is_open() {
             let more = stream.incoming.open_window_fully();
             if more > 0 {
@@ -47,11 +47,11 @@ impl<A: CommonAction> Connection<A> {
         let Some(stream) = self.streams.get_mut(&id) else { return };
         let outlived = stream.duplex && stream.outgoing.is_forwarded();
         match self.side {
-            Side::Server if stream.lingers.take().is_some() || outlived => {
+            Side::Server if stream.linger_timeout.take().is_some() || outlived => {
                 // Send a PING, because curl 7.88 does not notice that its request is complete until
                 // another frame arrives.
                 frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &[0; 8]);
-                self.frames.earn(1);
+                self.frame_budget.add_tokens(1);
                 self.flush_request(id);
             }
             Side::Client if stream.duplex && !outlived => {
@@ -59,10 +59,10 @@ impl<A: CommonAction> Connection<A> {
             }
             Side::Client if !stream.outgoing.is_forwarded() => {
                 stream.outgoing.discard();
-                stream.progress = Progress::Sent;
+                stream.send_progress = SendProgress::Sent;
                 // Use `CANCEL`, because some servers mistake a `NO_ERROR` reset for the end of the
                 // body.
-                self.reset(id, Code::Cancel);
+                self.reset(id, ErrorCode::Cancel);
             }
             Side::Client | Side::Server => {}
         }
@@ -84,7 +84,7 @@ impl<A: CommonAction> Connection<A> {
     /// ended. The client considers the exchange complete and may close the connection.
     fn flush_request(&mut self, id: StreamId) {
         if let Some(stream) = self.streams.get_mut(&id).filter(|one| one.incoming.has_ended()) {
-            stream.incoming.credit(usize::MAX);
+            stream.incoming.add_credit(usize::MAX);
             self.deliver(id);
         }
     }
@@ -93,12 +93,12 @@ impl<A: CommonAction> Connection<A> {
     /// as complete.
     pub(super) fn stop_lingering(&mut self, id: StreamId) {
         let Some(stream) = self.streams.get_mut(&id) else { return };
-        if stream.lingers.take().is_none() {
+        if stream.linger_timeout.take().is_none() {
             return;
         }
         if self.side == Side::Client {
             stream.outgoing.discard();
-            stream.progress = Progress::Sent;
+            stream.send_progress = SendProgress::Sent;
         }
         self.deliver(id);
     }
@@ -106,9 +106,9 @@ impl<A: CommonAction> Connection<A> {
     fn linger(&mut self, id: StreamId, span: Duration) {
         if let Some(stream) = self.streams.get_mut(&id) {
             let now = self.clock.now();
-            (stream.lingers, stream.read_wait_start, stream.write_wait_start) =
+            (stream.linger_timeout, stream.read_wait_start, stream.write_wait_start) =
                 (Some(span), now, now);
-            self.watch(id);
+            self.schedule_stream_timeout(id);
         }
     }
 }

@@ -5,15 +5,15 @@
 //! graceful:
 //!
 //! - [`drain`](Connection::drain) lets open streams complete.
-//! - [`refuse`](Connection::refuse) sends GOAWAY with an error code.
+//! - [`connection_error`](Connection::connection_error) sends GOAWAY with an error code.
 //! - [`close_lost`](Connection::close_lost) closes immediately and sends nothing.
 
 use super::StreamId;
 use super::actions::CommonAction;
 use super::connection::{Connection, Side};
-use super::frame::{self, Code, Kind, MAX_31};
-use super::receiving::Reading;
-use super::stream::{Progress, Stream, Timeout};
+use super::frame::{self, ErrorCode, Kind, U31_MAX};
+use super::receiving::ReadState;
+use super::stream::{SendProgress, Stream, Timeout};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -49,17 +49,17 @@ pub(super) enum Timer {
     /// Limits the wait for the peer's FIN after ours.
     Linger,
     /// Limits the wait for any data from the server after a request, or while streams are open.
-    Silence,
+    Liveness,
 }
 
 impl<A: CommonAction> Connection<A> {
     /// Sends `RST_STREAM`, and ignores frames that the peer sends on the stream before it receives
     /// the reset.
-    pub(super) fn reset(&mut self, id: StreamId, code: Code) {
+    pub(super) fn reset(&mut self, id: StreamId, code: ErrorCode) {
         frame::put_reset(&mut self.sender.outbox, id, code);
-        self.ignore(id);
+        self.ignore_stream(id);
         self.stop_lingering(id);
-        if self.side == Side::Client && !self.pending_resets.spend(self.clock.now()) {
+        if self.side == Side::Client && !self.pending_resets.try_acquire(self.clock.now()) {
             // The budget for sending resets is exhausted, so stop starting requests on this
             // connection. More resets could make some servers close it and fail unrelated requests.
             self.drain();
@@ -70,38 +70,40 @@ impl<A: CommonAction> Connection<A> {
     /// acknowledged by the server.
     pub(super) fn put_resets(&mut self) {
         while let Some(id) = self.pending_resets.next() {
-            self.reset(id, Code::Cancel);
+            self.reset(id, ErrorCode::Cancel);
             if self.pending_resets.is_full() {
-                self.set(&[]);
+                self.send_settings(&[]);
             }
         }
     }
 
     /// Ignores all further frames on a stream.
-    pub(super) fn ignore(&mut self, id: StreamId) {
-        if self.ignored.contains(&id) {
+    pub(super) fn ignore_stream(&mut self, id: StreamId) {
+        if self.recently_reset.contains(&id) {
             return;
         }
-        if self.ignored.len() >= IGNORED_MIN.max(self.limits.client_streams.saturating_mul(2)) {
-            self.ignored.pop_front();
+        if self.recently_reset.len()
+            >= IGNORED_MIN.max(self.limits.client_streams.saturating_mul(2))
+        {
+            self.recently_reset.pop_front();
         }
-        self.ignored.push_back(id);
+        self.recently_reset.push_back(id);
     }
 
     /// Emits the action that reports a failed request, unless the request's stream is already
     /// closed.
     pub(super) fn fail(&mut self, id: StreamId, reason: Reason, started: bool) {
-        if self.live(id).is_some() {
+        if self.live_stream(id).is_some() {
             self.fail_stream(id, reason, started);
         }
     }
 
     fn fail_stream(&mut self, id: StreamId, reason: Reason, started: bool) {
-        let Some(stream) = self.forget(id) else { return };
+        let Some(stream) = self.remove_stream(id) else { return };
         if self.side == Side::Server {
             self.canceled.insert(id);
         }
-        let heard = stream.answered || stream.interim > 0;
+        let heard = stream.has_final_response || stream.interim_count > 0;
         self.actions.push_back(A::failed(id, reason, started || heard));
     }
 
@@ -114,10 +116,10 @@ impl<A: CommonAction> Connection<A> {
         }
         // Determine which requests the peer may have received. Frames in the outbox will still be
         // sent, unless the connection is closed.
-        let (dropped, sealed) = (self.is_closed(), self.sender.sealed());
+        let (dropped, sealed) = (self.is_closed(), self.sender.committed_streams());
         let missing = self.streams.iter().filter(|(_, stream)| missing(stream));
         let missing = missing.map(|(id, stream)| {
-            (*id, !dropped || stream.progress != Progress::Unsent || sealed.contains(id))
+            (*id, !dropped || stream.send_progress != SendProgress::Unsent || sealed.contains(id))
         });
         let missing: Vec<(StreamId, bool)> = missing.collect();
         for (id, started) in missing {
@@ -127,15 +129,15 @@ impl<A: CommonAction> Connection<A> {
 
     /// Handles a connection error by the peer: sends GOAWAY with `code`, fails the open streams and
     /// closes.
-    pub(super) fn refuse(&mut self, code: Code) {
-        self.put_goaway(self.last, code);
+    pub(super) fn connection_error(&mut self, code: ErrorCode) {
+        self.put_goaway(self.last_stream_id, code);
         let reason = self.reason_for(code);
         self.fail_all(reason, |stream| !stream.is_closed());
         self.finish(reason);
     }
 
     /// Returns the failure reason to report when the peer causes the HTTP/2 error `code`.
-    pub(super) fn reason_for(&self, code: Code) -> Reason {
+    pub(super) fn reason_for(&self, code: ErrorCode) -> Reason {
         match self.side {
             Side::Client => Reason::BadResponse,
             Side::Server => code.reason(),
@@ -144,9 +146,9 @@ impl<A: CommonAction> Connection<A> {
 
     /// Sends GOAWAY with the ID of the last peer-initiated stream that may be processed. A client
     /// always sends 0, because servers open no streams.
-    fn put_goaway(&mut self, last: StreamId, code: Code) {
+    fn put_goaway(&mut self, last: StreamId, code: ErrorCode) {
         let last = if self.side == Side::Server { last } else { 0 };
-        let payload = [last.to_be_bytes(), code.number().to_be_bytes()];
+        let payload = [last.to_be_bytes(), code.to_u32().to_be_bytes()];
         frame::put(&mut self.sender.outbox, Kind::GoAway, 0, 0, payload.as_flattened());
     }
 
@@ -155,8 +157,8 @@ impl<A: CommonAction> Connection<A> {
     fn finish(&mut self, reason: Reason) {
         if !matches!(self.lifecycle, Lifecycle::Closing(_) | Lifecycle::Closed) {
             self.lifecycle = Lifecycle::Closing(reason);
-            self.reading = Reading::Discard;
-            self.block = None;
+            self.read_state = ReadState::Discard;
+            self.partial_header_block = None;
             self.actions.push_back(A::FINISH);
         }
     }
@@ -177,7 +179,7 @@ impl<A: CommonAction> Connection<A> {
             return;
         }
         self.lifecycle = Lifecycle::GoAwaySent;
-        self.put_goaway(MAX_31, Code::NoError);
+        self.put_goaway(U31_MAX, ErrorCode::NoError);
         frame::put(&mut self.sender.outbox, Kind::Ping, 0, 0, &SHUTDOWN_PING);
         self.timers.set(Timer::GoAwaySent, self.clock.now() + self.limits.linger_timeout);
     }
@@ -188,16 +190,17 @@ impl<A: CommonAction> Connection<A> {
         if self.lifecycle == Lifecycle::GoAwaySent {
             self.lifecycle = Lifecycle::Draining;
             self.timers.clear(Timer::GoAwaySent);
-            self.put_goaway(self.last, Code::NoError);
+            self.put_goaway(self.last_stream_id, ErrorCode::NoError);
         }
     }
 
     /// Handles the peer's FIN.
-    pub(super) fn end_input(&mut self) {
+    pub(super) fn on_eof(&mut self) {
         self.eof = true;
         // Streams whose response completed before the request do not fail.
         let missing = |stream: &Stream| !stream.incoming.has_ended() && !stream.is_closed();
-        let unsent = self.streams.values().any(|stream| stream.progress == Progress::Unsent);
+        let unsent =
+            self.streams.values().any(|stream| stream.send_progress == SendProgress::Unsent);
         if self.side == Side::Client && unsent && self.streams.values().all(missing) {
             // Close without flushing, so that an unsent request can be retried elsewhere.
             return self.close_lost(Reason::ConnectionLost);
@@ -207,7 +210,7 @@ impl<A: CommonAction> Connection<A> {
 
     /// Handles GOAWAY from the server, and stops starting new streams. The server did not process
     /// streams with an ID above `last`, so they fail in a way that allows a retry.
-    pub(super) fn end_requests(&mut self, last: StreamId) {
+    pub(super) fn on_goaway(&mut self, last: StreamId) {
         let late = self.streams.range(last.saturating_add(1)..).map(|(id, _)| *id);
         for id in late.collect::<Vec<StreamId>>() {
             self.stop_lingering(id);
@@ -249,12 +252,12 @@ impl<A: CommonAction> Connection<A> {
         }
         self.lifecycle = Lifecycle::Closed;
         self.fail_all(stream_reason, |_| true);
-        self.reading = Reading::Discard;
+        self.read_state = ReadState::Discard;
         self.input = BytesMut::new();
         self.timers.clear_all();
         self.stream_timers = TimerQueue::new();
-        self.lost = self.sender.clear();
-        if self.lost > 0 {
+        self.discarded_bytes = self.sender.clear();
+        if self.discarded_bytes > 0 {
             // Withdraw the FIN, so that truncated output does not appear complete.
             self.actions.retain(|action| *action != A::FINISH);
         }
@@ -262,14 +265,14 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Sends pending data, advances the shutdown if nothing is left to do, and updates the timers.
-    pub(super) fn settle(&mut self, moved: Activity) {
+    pub(super) fn advance(&mut self, moved: Activity) {
         self.send_ready();
         let quiet = self.streams.is_empty() && self.sender.outbox.is_empty();
         match self.lifecycle {
             Lifecycle::Closed => return,
             Lifecycle::Draining if self.streams.is_empty() => {
                 if self.side == Side::Client && !self.eof {
-                    self.put_goaway(0, Code::NoError);
+                    self.put_goaway(0, ErrorCode::NoError);
                 }
                 self.finish(Reason::Closed);
             }
@@ -290,7 +293,7 @@ impl<A: CommonAction> Connection<A> {
             let now = self.clock.now();
             let last = *self.discard_until.get_or_insert(now + self.limits.discard_timeout);
             let linger = now + self.limits.linger_timeout;
-            if moved == Activity::In || self.timers.get(Timer::Linger).is_none() {
+            if moved == Activity::Received || self.timers.get(Timer::Linger).is_none() {
                 self.timers.set(Timer::Linger, last.min(linger));
             }
         }
@@ -300,8 +303,8 @@ impl<A: CommonAction> Connection<A> {
     fn set_timers(&mut self, moved: Activity) {
         let limits = Arc::clone(&self.limits);
         let waits = !self.sender.outbox.is_empty();
-        self.time(Timer::Write, waits, moved == Activity::Out, limits.write_timeout);
-        let progress = core::mem::take(&mut self.progress);
+        self.update_timer(Timer::Write, waits, moved == Activity::Sent, limits.write_timeout);
+        let progress = core::mem::take(&mut self.has_progressed);
         // Choose the timeout for an incomplete frame. Tolerate a longer network stall while open
         // streams depend on the connection.
         let alone = self.streams.is_empty();
@@ -313,21 +316,21 @@ impl<A: CommonAction> Connection<A> {
         // If the last stream has ended since the frame timer started, restart the timer with the
         // shorter timeout.
         let sooner = self.timers.get(Timer::Frame).is_some_and(|at| at > self.clock.now() + rest);
-        self.time(Timer::Frame, self.is_mid_frame(), progress || sooner, rest);
+        self.update_timer(Timer::Frame, self.is_mid_frame(), progress || sooner, rest);
         let open = !matches!(self.lifecycle, Lifecycle::Closing(_));
         // Only servers have an idle timer. The owner of a client connection decides how long to
         // keep it while idle.
         let serves = self.side == Side::Server;
         let idle = open && serves && self.streams.is_empty();
-        self.time(Timer::Idle, idle, false, limits.idle_timeout);
+        self.update_timer(Timer::Idle, idle, false, limits.idle_timeout);
         let half = open && serves && self.eof && !waits;
-        let any = matches!(moved, Activity::Out | Activity::Submitted);
-        self.time(Timer::HalfClose, half, any, limits.half_close_timeout);
+        let any = matches!(moved, Activity::Sent | Activity::Submitted);
+        self.update_timer(Timer::HalfClose, half, any, limits.half_close_timeout);
     }
 
     /// Runs `timer` with the timeout `span` while `waiting` is true, and stops it otherwise.
     /// `moved` indicates progress, which restarts the timer.
-    fn time(&mut self, timer: Timer, waiting: bool, moved: bool, span: Duration) {
+    fn update_timer(&mut self, timer: Timer, waiting: bool, moved: bool, span: Duration) {
         if !waiting {
             self.timers.clear(timer);
         } else if moved || self.timers.get(timer).is_none() {
@@ -336,7 +339,7 @@ impl<A: CommonAction> Connection<A> {
     }
 
     /// Schedules a stream's next timeout in the timer queue.
-    pub(super) fn watch(&mut self, id: StreamId) {
+    pub(super) fn schedule_stream_timeout(&mut self, id: StreamId) {
         let stream = self.streams.get(&id);
         let late = stream.and_then(|stream| stream.deadline(&self.limits));
         self.stream_timers.schedule(id, late.map(|(at, _)| at));
@@ -355,7 +358,7 @@ impl<A: CommonAction> Connection<A> {
             }
             match stream.deadline(&self.limits) {
                 Some((at, late)) if at <= now => return Some((id, late)),
-                _ => self.watch(id),
+                _ => self.schedule_stream_timeout(id),
             }
         }
         None
@@ -368,17 +371,17 @@ impl<A: CommonAction> Connection<A> {
             Timer::Frame => {
                 let serves = self.side == Side::Server;
                 let reason = if serves { Reason::HeadTimeout } else { Reason::UpstreamTimeout };
-                self.put_goaway(self.last, Code::NoError);
+                self.put_goaway(self.last_stream_id, ErrorCode::NoError);
                 self.fail_all(reason, |stream| !stream.is_closed());
                 self.finish(reason);
             }
             Timer::Idle => {
-                self.put_goaway(self.last, Code::NoError);
+                self.put_goaway(self.last_stream_id, ErrorCode::NoError);
                 self.finish(Reason::IdleTimeout);
             }
             Timer::Write => self.close_lost(Reason::WriteTimeout),
             Timer::GoAwaySent => self.send_final_goaway(),
-            Timer::Silence => self.on_silence_timeout(),
+            Timer::Liveness => self.on_liveness_timeout(),
             Timer::HalfClose => self.close_lost(Reason::ConnectionLost),
             Timer::Linger => {
                 let reason = if let Lifecycle::Closing(reason) = self.lifecycle {

@@ -1,20 +1,20 @@
 //! Buffering and flow control for the incoming and outgoing bodies of an HTTP/2 stream.
 
-use super::connection::WINDOW;
-use super::frame::{Code, MAX_31, PAYLOAD_MAX};
+use super::connection::INITIAL_WINDOW;
+use super::frame::{ErrorCode, PAYLOAD_MAX, U31_MAX};
 use crate::basics::outbox::{COPY_MAX, enqueue, split_front};
 use crate::basics::prelude::*;
 use crate::protocols::head::Fields;
 
 /// The lifecycle state of a body.
 #[derive(Default, Debug)]
-pub(super) enum End {
+pub(super) enum BodyState {
     /// The message head has not been received or sent yet.
     #[default]
-    Before,
+    AwaitingHead,
     /// The body has not ended yet.
     Open,
-    Plain,
+    Ended,
     Trailers(Box<Fields>),
     /// The end of the body has been passed on: emitted as an action if the body is incoming, or
     /// written to the outbox if it is outgoing.
@@ -25,23 +25,23 @@ pub(super) enum End {
 #[derive(Default, Debug)]
 pub(super) struct Incoming {
     /// Received data that is buffered until the body's consumer grants flow-control credit.
-    held: BytesMut,
+    buffer: BytesMut,
     /// The flow-control credit: the number of bytes that the body's consumer can still accept.
     credit: usize,
     /// The stream's receive window: the number of bytes that the peer may still send.
     window: usize,
     /// The number of bytes remaining, if the head declares a length.
     remaining: Option<u64>,
-    end: End,
+    state: BodyState,
     /// Whether delivery is paused until the response accepts or declines a WebSocket upgrade.
     paused: bool,
     /// Whether further data is discarded.
-    dropped: bool,
+    is_discarding: bool,
 }
 
 /// A piece of a body, or the trailers that end it.
 #[derive(Debug)]
-pub(super) enum Piece {
+pub(super) enum BodyPart {
     Data(BytesMut, bool),
     Trailers(Fields),
 }
@@ -61,23 +61,23 @@ impl Incoming {
     /// Creates an incoming body with a receive window of `window` bytes and an optional declared
     /// length. If `end` is set, the message has no body.
     pub(super) fn new(window: usize, remaining: Option<u64>, end: bool) -> Self {
-        let end = if end { End::Forwarded } else { End::Open };
-        Self { window, remaining, end, ..Self::default() }
+        let end = if end { BodyState::Forwarded } else { BodyState::Open };
+        Self { window, remaining, state: end, ..Self::default() }
     }
 
     /// Creates the body of a response whose head has not arrived yet.
-    pub(super) fn expected(window: usize) -> Self {
-        Self { window, end: End::Before, ..Self::default() }
+    pub(super) fn awaiting_head(window: usize) -> Self {
+        Self { window, state: BodyState::AwaitingHead, ..Self::default() }
     }
 
     /// Starts the body when its head arrives, with an optional declared length. If `end` is set,
     /// the message has no body.
-    pub(super) fn begin(&mut self, remaining: Option<u64>, end: bool) -> Result<(), Code> {
+    pub(super) fn begin(&mut self, remaining: Option<u64>, end: bool) -> Result<(), ErrorCode> {
         if end && remaining.is_some_and(|remaining| remaining > 0) {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
         self.remaining = remaining;
-        self.end = if end { End::Forwarded } else { End::Open };
+        self.state = if end { BodyState::Forwarded } else { BodyState::Open };
         Ok(())
     }
 
@@ -88,77 +88,82 @@ impl Incoming {
 
     /// Discards buffered data and all data that arrives later.
     pub(super) fn discard(&mut self) {
-        self.held = BytesMut::new();
-        self.dropped = true;
+        self.buffer = BytesMut::new();
+        self.is_discarding = true;
     }
 
     /// Checks a DATA frame against the stream's state, window and declared length. `count` is the
     /// frame's payload size, and `padding` is the part of it that is not body data.
-    pub(super) fn begin_frame(&mut self, count: usize, padding: usize) -> Result<(), Code> {
+    pub(super) fn begin_frame(&mut self, count: usize, padding: usize) -> Result<(), ErrorCode> {
         if !self.is_open() {
-            return Err(if self.has_ended() { Code::StreamClosed } else { Code::Protocol });
+            return Err(if self.has_ended() {
+                ErrorCode::StreamClosed
+            } else {
+                ErrorCode::Protocol
+            });
         }
-        self.window = self.window.checked_sub(count).ok_or(Code::FlowControl)?;
+        self.window = self.window.checked_sub(count).ok_or(ErrorCode::FlowControl)?;
         if let Some(remaining) = &mut self.remaining {
             let data = u64::try_from(count.saturating_sub(padding)).unwrap_or(u64::MAX);
-            *remaining = remaining.checked_sub(data).ok_or(Code::Protocol)?;
+            *remaining = remaining.checked_sub(data).ok_or(ErrorCode::Protocol)?;
         }
         Ok(())
     }
 
     /// Buffers received body data. Data that cannot be delivered immediately is copied, because a
     /// slice would keep the whole read buffer alive and use more memory than the window allows.
-    pub(super) fn arrive(&mut self, bytes: BytesMut) {
-        if self.dropped {
+    pub(super) fn push_data(&mut self, bytes: BytesMut) {
+        if self.is_discarding {
             return;
         }
-        if self.held.is_empty() && bytes.len() <= self.allowed() {
-            self.held = bytes;
+        if self.buffer.is_empty() && bytes.len() <= self.allowed() {
+            self.buffer = bytes;
         } else {
-            self.held.extend_from_slice(&bytes);
+            self.buffer.extend_from_slice(&bytes);
         }
     }
 
     /// Ends the body. Fails if it has already ended or is shorter than declared.
-    pub(super) fn finish(&mut self, trailers: Option<Fields>) -> Result<(), Code> {
+    pub(super) fn finish(&mut self, trailers: Option<Fields>) -> Result<(), ErrorCode> {
         if !self.is_open() {
-            return Err(Code::StreamClosed);
+            return Err(ErrorCode::StreamClosed);
         }
         if self.remaining.is_some_and(|remaining| remaining > 0) {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
-        self.end = trailers.map_or(End::Plain, |fields| End::Trailers(Box::new(fields)));
+        self.state =
+            trailers.map_or(BodyState::Ended, |fields| BodyState::Trailers(Box::new(fields)));
         Ok(())
     }
 
     /// Adds `more` bytes of flow-control credit. Returns whether the credit was zero before.
-    pub(super) fn credit(&mut self, more: usize) -> bool {
+    pub(super) fn add_credit(&mut self, more: usize) -> bool {
         let before = self.credit;
         self.credit = before.saturating_add(more);
         before == 0
     }
 
     /// Returns the next piece of the body to deliver, no larger than the flow-control credit.
-    pub(super) fn take(&mut self) -> Option<Piece> {
-        let count = self.held.len().min(self.allowed());
-        if self.paused || self.dropped || count == 0 && !self.held.is_empty() {
+    pub(super) fn take(&mut self) -> Option<BodyPart> {
+        let count = self.buffer.len().min(self.allowed());
+        if self.paused || self.is_discarding || count == 0 && !self.buffer.is_empty() {
             return None;
         }
         self.credit -= count;
-        let bytes = split_front(&mut self.held, count);
-        if !self.held.is_empty() {
-            return (count > 0).then_some(Piece::Data(bytes, false));
+        let bytes = split_front(&mut self.buffer, count);
+        if !self.buffer.is_empty() {
+            return (count > 0).then_some(BodyPart::Data(bytes, false));
         }
-        match core::mem::replace(&mut self.end, End::Forwarded) {
-            End::Plain => Some(Piece::Data(bytes, true)),
-            end @ End::Trailers(_) if !bytes.is_empty() => {
-                self.end = end;
-                Some(Piece::Data(bytes, false))
+        match core::mem::replace(&mut self.state, BodyState::Forwarded) {
+            BodyState::Ended => Some(BodyPart::Data(bytes, true)),
+            end @ BodyState::Trailers(_) if !bytes.is_empty() => {
+                self.state = end;
+                Some(BodyPart::Data(bytes, false))
             }
-            End::Trailers(fields) => Some(Piece::Trailers(*fields)),
-            end @ (End::Before | End::Open | End::Forwarded) => {
-                self.end = end;
-                (!bytes.is_empty()).then_some(Piece::Data(bytes, false))
+            BodyState::Trailers(fields) => Some(BodyPart::Trailers(*fields)),
+            end @ (BodyState::AwaitingHead | BodyState::Open | BodyState::Forwarded) => {
+                self.state = end;
+                (!bytes.is_empty()).then_some(BodyPart::Data(bytes, false))
             }
         }
     }
@@ -166,18 +171,18 @@ impl Incoming {
     /// Grows the receive window and returns the increment for `WINDOW_UPDATE`, or 0 if the
     /// increment is too small to be worth a frame. The window plus the buffered data should equal
     /// the consumer's credit, or the minimum `least` if that is larger.
-    pub(super) fn grant(&mut self, least: usize) -> u32 {
-        if !self.is_open() || self.dropped {
+    pub(super) fn take_window_update(&mut self, least: usize) -> u32 {
+        if !self.is_open() || self.is_discarding {
             return 0;
         }
-        let most = usize::try_from(MAX_31).unwrap_or(usize::MAX);
-        let wanted = self.credit.clamp(least, most.max(least)).saturating_sub(self.held.len());
+        let most = usize::try_from(U31_MAX).unwrap_or(usize::MAX);
+        let wanted = self.credit.clamp(least, most.max(least)).saturating_sub(self.buffer.len());
         let more = wanted.saturating_sub(self.window);
         if more < least / 2 {
             return 0;
         }
         self.window += more;
-        u32::try_from(more).unwrap_or(MAX_31)
+        u32::try_from(more).unwrap_or(U31_MAX)
     }
 
     /// Opens the receive window so far that the peer can send the rest of its body. Returns the
@@ -185,48 +190,51 @@ impl Incoming {
     pub(super) fn open_window_fully(&mut self) -> u32 {
         // Use only half of the maximum window. The peer may not have applied our initial window
         // size yet, and adding it must not overflow the window.
-        let more = (MAX_31 / 2).saturating_sub(u32::try_from(self.window).unwrap_or(MAX_31));
+        let more = (U31_MAX / 2).saturating_sub(u32::try_from(self.window).unwrap_or(U31_MAX));
         self.window += usize::try_from(more).unwrap_or_default();
         more
     }
 
     /// Returns how much of the body is buffered. Only meaningful before any credit is granted.
     pub(super) fn buffered(&self) -> Buffered {
-        match self.end {
-            End::Plain => Buffered::Whole(self.held.len()),
-            End::Open if self.held.len() < WINDOW => Buffered::Partial,
-            End::Before | End::Open | End::Trailers(_) | End::Forwarded => Buffered::Streamed,
+        match self.state {
+            BodyState::Ended => Buffered::Whole(self.buffer.len()),
+            BodyState::Open if self.buffer.len() < INITIAL_WINDOW => Buffered::Partial,
+            BodyState::AwaitingHead
+            | BodyState::Open
+            | BodyState::Trailers(_)
+            | BodyState::Forwarded => Buffered::Streamed,
         }
     }
 
     /// Returns whether the message head has yet to arrive.
-    pub(super) fn is_expected(&self) -> bool {
-        matches!(self.end, End::Before)
+    pub(super) fn is_awaiting_head(&self) -> bool {
+        matches!(self.state, BodyState::AwaitingHead)
     }
 
     /// Returns whether the peer has ended the body.
     pub(super) fn has_ended(&self) -> bool {
-        !matches!(self.end, End::Before | End::Open)
+        !matches!(self.state, BodyState::AwaitingHead | BodyState::Open)
     }
 
     /// Returns whether the peer may send body data.
     pub(super) fn is_open(&self) -> bool {
-        matches!(self.end, End::Open)
+        matches!(self.state, BodyState::Open)
     }
 
     /// Returns whether the body has not ended and its consumer is ready for more data.
-    pub(super) fn is_wanted(&self) -> bool {
+    pub(super) fn wants_data(&self) -> bool {
         self.is_open() && self.allowed() > 0
     }
 
     fn allowed(&self) -> usize {
-        if self.paused || self.dropped { 0 } else { self.credit }
+        if self.paused || self.is_discarding { 0 } else { self.credit }
     }
 
     /// Returns whether nothing is left to deliver, because the body was delivered completely or is
     /// discarded.
     pub(super) fn is_forwarded(&self) -> bool {
-        self.dropped || matches!(self.end, End::Forwarded)
+        self.is_discarding || matches!(self.state, BodyState::Forwarded)
     }
 }
 
@@ -241,7 +249,7 @@ pub(super) struct Outgoing {
     pub(super) window: i64,
     /// The number of body bytes that have yet to be submitted, if the head declares a length.
     remaining: Option<u64>,
-    end: End,
+    state: BodyState,
     /// Whether the message must not have a body, so that submitted data is discarded.
     pub(super) bodiless: bool,
 }
@@ -267,7 +275,7 @@ impl Outgoing {
             return Err(LengthMismatch);
         }
         self.remaining = remaining;
-        self.end = if end { End::Forwarded } else { End::Open };
+        self.state = if end { BodyState::Forwarded } else { BodyState::Open };
         Ok(())
     }
 
@@ -296,22 +304,23 @@ impl Outgoing {
         if self.remaining.is_some_and(|remaining| remaining > 0) {
             return Err(LengthMismatch);
         }
-        self.end = trailers.map_or(End::Plain, |fields| End::Trailers(Box::new(fields)));
+        self.state =
+            trailers.map_or(BodyState::Ended, |fields| BodyState::Trailers(Box::new(fields)));
         Ok(())
     }
 
     /// Returns the length of the next DATA frame and whether it ends the stream, or `None` if no
     /// frame can be sent. The last frame may be empty. Trailers are sent separately, after all
     /// data.
-    pub(super) fn ready(&self, window: i64) -> Option<(usize, bool)> {
+    pub(super) fn next_frame_len(&self, window: i64) -> Option<(usize, bool)> {
         let window = usize::try_from(self.window.min(window)).unwrap_or_default();
         let count = self.queued.min(window).min(PAYLOAD_MAX);
-        let last = count == self.queued && matches!(self.end, End::Plain);
+        let last = count == self.queued && matches!(self.state, BodyState::Ended);
         (count > 0 || last).then_some((count, last))
     }
 
     /// Dequeues `count` bytes for a DATA frame, and passes them to the callback `put` piece by
-    /// piece. Call [`ready`](Self::ready) first to get the frame's length.
+    /// piece. Call [`next_frame_len`](Self::next_frame_len) first to get the frame's length.
     pub(super) fn take(&mut self, count: usize, mut put: impl FnMut(BytesMut)) {
         let mut left = count;
         while left > 0
@@ -326,19 +335,21 @@ impl Outgoing {
         }
         self.queued = self.queued.saturating_sub(count);
         self.window -= i64::try_from(count).unwrap_or(i64::MAX);
-        if self.queued == 0 && matches!(self.end, End::Plain) {
-            self.end = End::Forwarded;
+        if self.queued == 0 && matches!(self.state, BodyState::Ended) {
+            self.state = BodyState::Forwarded;
         }
     }
 
     /// Takes the trailers once all data has been dequeued.
     pub(super) fn take_trailers(&mut self) -> Option<Fields> {
-        if self.queued > 0 || !matches!(self.end, End::Trailers(_)) {
+        if self.queued > 0 || !matches!(self.state, BodyState::Trailers(_)) {
             return None;
         }
-        match core::mem::replace(&mut self.end, End::Forwarded) {
-            End::Trailers(fields) => Some(*fields),
-            End::Before | End::Open | End::Plain | End::Forwarded => None,
+        match core::mem::replace(&mut self.state, BodyState::Forwarded) {
+            BodyState::Trailers(fields) => Some(*fields),
+            BodyState::AwaitingHead | BodyState::Open | BodyState::Ended | BodyState::Forwarded => {
+                None
+            }
         }
     }
 
@@ -346,21 +357,21 @@ impl Outgoing {
     pub(super) fn discard(&mut self) {
         self.queue = VecDeque::new();
         self.queued = 0;
-        self.end = End::Forwarded;
+        self.state = BodyState::Forwarded;
     }
 
     /// Returns whether more body data may still be submitted for sending.
     pub(super) fn is_open(&self) -> bool {
-        matches!(self.end, End::Open)
+        matches!(self.state, BodyState::Open)
     }
 
     /// Returns whether the whole body has been moved to the outbox or discarded.
     pub(super) fn is_forwarded(&self) -> bool {
-        matches!(self.end, End::Forwarded)
+        matches!(self.state, BodyState::Forwarded)
     }
 
     /// Returns whether data or the end of the body is waiting to be framed.
     pub(super) fn has_pending(&self) -> bool {
-        self.queued > 0 || matches!(self.end, End::Plain | End::Trailers(_))
+        self.queued > 0 || matches!(self.state, BodyState::Ended | BodyState::Trailers(_))
     }
 }

@@ -6,7 +6,7 @@ use crate::basics::reason::Reason;
 
 /// The header that precedes every frame's payload.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Head {
+pub(super) struct FrameHeader {
     pub(super) len: usize,
     pub(super) kind: Kind,
     pub(super) flags: u8,
@@ -14,14 +14,14 @@ pub(super) struct Head {
 }
 
 /// The size of a frame header in bytes.
-pub(super) const HEAD_BYTES: usize = 9;
+pub(super) const HEADER_BYTES: usize = 9;
 
 /// Maximum size of a frame payload, in both directions. This is the protocol's default, which every
 /// peer accepts.
 pub(super) const PAYLOAD_MAX: usize = 16_384;
 
 /// The largest stream ID and the largest flow-control window, 2^31 - 1.
-pub(super) const MAX_31: u32 = (1 << 31) - 1;
+pub(super) const U31_MAX: u32 = (1 << 31) - 1;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Kind {
@@ -52,7 +52,7 @@ pub(super) const PRIORITY: u8 = 0x20;
 
 /// An error code in `RST_STREAM` or GOAWAY (RFC 9113, section 7).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Code {
+pub(super) enum ErrorCode {
     NoError,
     Protocol,
     Internal,
@@ -65,16 +65,16 @@ pub(super) enum Code {
     EnhanceYourCalm,
 }
 
-impl Head {
+impl FrameHeader {
     /// Parses the frame header at the start of `text`, or returns `None` if it is incomplete.
     pub(super) fn parse(text: &[u8]) -> Option<Self> {
-        let [a, b, c, kind, flags, id @ ..] = text.first_chunk::<HEAD_BYTES>()?;
+        let [a, b, c, kind, flags, id @ ..] = text.first_chunk::<HEADER_BYTES>()?;
         let len = usize::try_from(u32::from_be_bytes([0, *a, *b, *c])).ok()?;
         let kind = KINDS.get(usize::from(*kind)).copied().unwrap_or(Kind::Other);
-        Some(Self { len, kind, flags: *flags, stream: u32::from_be_bytes(*id) & MAX_31 })
+        Some(Self { len, kind, flags: *flags, stream: u32::from_be_bytes(*id) & U31_MAX })
     }
 
-    pub(super) fn has(self, flag: u8) -> bool {
+    pub(super) fn has_flag(self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 
@@ -91,17 +91,17 @@ impl Head {
 
 /// Writes a complete frame, copying its payload.
 pub(super) fn put(out: &mut Outbox, kind: Kind, flags: u8, stream: StreamId, payload: &[u8]) {
-    Head { len: payload.len(), kind, flags, stream }.put(out, payload);
+    FrameHeader { len: payload.len(), kind, flags, stream }.put(out, payload);
 }
 
 /// Writes a `RST_STREAM` frame.
-pub(super) fn put_reset(out: &mut Outbox, stream: StreamId, code: Code) {
-    put(out, Kind::Reset, 0, stream, &code.number().to_be_bytes());
+pub(super) fn put_reset(out: &mut Outbox, stream: StreamId, code: ErrorCode) {
+    put(out, Kind::Reset, 0, stream, &code.to_u32().to_be_bytes());
 }
 
 /// Reads the 31-bit integer at the start of a payload, ignoring the reserved bit.
-pub(super) fn number(payload: &[u8]) -> u32 {
-    payload.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes) & MAX_31)
+pub(super) fn read_u31(payload: &[u8]) -> u32 {
+    payload.first_chunk().map_or(0, |bytes| u32::from_be_bytes(*bytes) & U31_MAX)
 }
 
 const KINDS: [Kind; 10] = [
@@ -117,8 +117,8 @@ const KINDS: [Kind; 10] = [
     Kind::Continuation,
 ];
 
-impl Code {
-    pub(super) fn number(self) -> u32 {
+impl ErrorCode {
+    pub(super) fn to_u32(self) -> u32 {
         match self {
             Self::NoError => 0x0,
             Self::Protocol => 0x1,

@@ -18,6 +18,7 @@ mod ending;
 mod flow;
 mod frame;
 mod hpack;
+mod liveness;
 mod pending_resets;
 mod receiving;
 mod section;
@@ -25,7 +26,6 @@ mod sending;
 pub mod server;
 mod settings;
 mod shared_window;
-mod silence;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -33,7 +33,7 @@ mod violation;
 
 pub(crate) use crate::protocols::head::is_grpc;
 pub(crate) use flow::Buffered;
-pub(crate) use silence::UNRESPONSIVE_TIMEOUT;
+pub(crate) use liveness::UNRESPONSIVE_TIMEOUT;
 pub(crate) use violation::Violation;
 
 /// The identifier of an HTTP/2 stream, which carries one request and its response.

@@ -38,8 +38,8 @@ impl PendingResets {
 
     /// Takes a token from the rate limiter for one sent reset. Returns `false` if no token is left,
     /// in which case the connection must not start new requests.
-    pub(super) fn spend(&mut self, now: Instant) -> bool {
-        self.budget.spend(now)
+    pub(super) fn try_acquire(&mut self, now: Instant) -> bool {
+        self.budget.try_acquire(now)
     }
 
     /// Returns the next stream to reset, unless the current batch is full.

@@ -2,20 +2,20 @@
 
 use super::StreamId;
 use super::actions::CommonAction;
-use super::connection::{Connection, Side, WINDOW};
+use super::connection::{Connection, INITIAL_WINDOW, Side};
 use super::ending::{Lifecycle, Timer};
 use super::frame::{
-    self, ACK, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind, MAX_31, PADDED, PAYLOAD_MAX,
-    PRIORITY,
+    self, ACK, END_HEADERS, END_STREAM, ErrorCode, FrameHeader, HEADER_BYTES, Kind, PADDED,
+    PAYLOAD_MAX, PRIORITY, U31_MAX,
 };
 use super::section::{SHORT_BODY, Section};
-use crate::basics::outbox::{cut_off, unpin};
+use crate::basics::outbox::{release_read_buffer, take_front};
 use bytes::{Buf as _, BytesMut};
 use core::time::Duration;
 
 /// What the frame parser expects next.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Reading {
+pub(super) enum ReadState {
     /// The client connection preface.
     Preface,
     /// The peer's initial SETTINGS frame.
@@ -33,14 +33,14 @@ pub(super) enum Reading {
 pub(super) struct Data {
     /// The stream that receives the data, or `None` if the data is discarded.
     stream: Option<StreamId>,
-    left: usize,
+    remaining: usize,
     padding: usize,
     end: bool,
 }
 
 /// An incomplete header block that continues in a CONTINUATION frame.
 #[derive(Debug)]
-pub(super) struct Block {
+pub(super) struct PartialHeaderBlock {
     stream: StreamId,
     end: bool,
     /// Whether the priority fields of the HEADERS frame made the stream depend on itself, which is
@@ -62,9 +62,9 @@ pub(super) struct Event {
 /// The outcome of one parsing step.
 enum Step {
     /// The parser made progress and can continue.
-    More,
+    Continue,
     /// The parser needs more input.
-    Wait,
+    NeedInput,
     Event(Event),
 }
 
@@ -79,16 +79,16 @@ impl<A: CommonAction> Connection<A> {
     pub(super) fn next_event(&mut self) -> Option<Event> {
         loop {
             if self.is_drained() {
-                self.reading = Reading::Discard;
+                self.read_state = ReadState::Discard;
             }
             match self.read() {
-                Ok(Step::More) => {}
+                Ok(Step::Continue) => {}
                 Ok(Step::Event(event)) => return Some(event),
-                Ok(Step::Wait) => {
-                    unpin(&mut self.input);
+                Ok(Step::NeedInput) => {
+                    release_read_buffer(&mut self.input);
                     return None;
                 }
-                Err(code) => self.refuse(code),
+                Err(code) => self.connection_error(code),
             }
         }
     }
@@ -96,67 +96,69 @@ impl<A: CommonAction> Connection<A> {
     /// Returns whether the connection is waiting for the preface, or for the rest of a frame or
     /// header block. DATA payloads do not count.
     pub(super) fn is_mid_frame(&self) -> bool {
-        match self.reading {
-            Reading::Preface | Reading::Settings => true,
-            Reading::Frame => !self.input.is_empty() || self.block.is_some(),
-            Reading::Data(_) | Reading::Discard => false,
+        match self.read_state {
+            ReadState::Preface | ReadState::Settings => true,
+            ReadState::Frame => !self.input.is_empty() || self.partial_header_block.is_some(),
+            ReadState::Data(_) | ReadState::Discard => false,
         }
     }
 
-    fn read(&mut self) -> Result<Step, Code> {
-        match self.reading {
-            Reading::Preface => self.read_preface(),
-            Reading::Settings | Reading::Frame => self.read_frame(),
-            Reading::Data(data) => self.read_data(data),
-            Reading::Discard => {
+    fn read(&mut self) -> Result<Step, ErrorCode> {
+        match self.read_state {
+            ReadState::Preface => self.read_preface(),
+            ReadState::Settings | ReadState::Frame => self.read_frame(),
+            ReadState::Data(data) => self.read_data(data),
+            ReadState::Discard => {
                 self.input = BytesMut::new();
-                Ok(Step::Wait)
+                Ok(Step::NeedInput)
             }
         }
     }
 
-    fn read_preface(&mut self) -> Result<Step, Code> {
+    fn read_preface(&mut self) -> Result<Step, ErrorCode> {
         let preface = super::PREFACE;
         let count = self.input.len().min(preface.len());
         if self.input.get(..count) != preface.get(..count) {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
         if count < preface.len() {
-            return Ok(Step::Wait);
+            return Ok(Step::NeedInput);
         }
         self.input.advance(count);
-        self.reading = Reading::Settings;
-        Ok(Step::More)
+        self.read_state = ReadState::Settings;
+        Ok(Step::Continue)
     }
 
-    fn read_frame(&mut self) -> Result<Step, Code> {
-        let Some(head) = Head::parse(&self.input) else { return Ok(Step::Wait) };
-        if self.reading == Reading::Settings && (head.kind != Kind::Settings || head.has(ACK)) {
-            return Err(Code::Protocol);
+    fn read_frame(&mut self) -> Result<Step, ErrorCode> {
+        let Some(head) = FrameHeader::parse(&self.input) else { return Ok(Step::NeedInput) };
+        if self.read_state == ReadState::Settings
+            && (head.kind != Kind::Settings || head.has_flag(ACK))
+        {
+            return Err(ErrorCode::Protocol);
         }
         if head.len > PAYLOAD_MAX {
-            return Err(Code::FrameSize);
+            return Err(ErrorCode::FrameSize);
         }
         // No other frame may appear between the frames of a header block (RFC 9113, section 4.3).
-        let due = self.block.as_ref().map(|block| block.stream);
+        let due = self.partial_header_block.as_ref().map(|block| block.stream);
         let continues = head.kind == Kind::Continuation;
         if due.is_some() != continues || due.is_some_and(|stream| stream != head.stream) {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
         if head.kind == Kind::Data {
             return self.begin_data(head);
         }
-        if self.input.len() < HEAD_BYTES + head.len {
-            return Ok(Step::Wait);
+        if self.input.len() < HEADER_BYTES + head.len {
+            return Ok(Step::NeedInput);
         }
-        self.input.advance(HEAD_BYTES);
+        self.input.advance(HEADER_BYTES);
         let payload = self.input.split_to(head.len);
-        self.reading = Reading::Frame;
-        self.greeted = true;
-        self.progress |= !continues;
+        self.read_state = ReadState::Frame;
+        self.has_received_frame = true;
+        self.has_progressed |= !continues;
         match head.kind {
             Kind::Headers => self.headers(head, payload),
-            Kind::Continuation => self.continuation(head, &payload),
+            Kind::Continuation => self.on_continuation(head, &payload),
             Kind::Settings
             | Kind::Ping
             | Kind::WindowUpdate
@@ -165,53 +167,57 @@ impl<A: CommonAction> Connection<A> {
             | Kind::GoAway
             | Kind::PushPromise
             | Kind::Data
-            | Kind::Other => self.control(head, &payload).map(|()| Step::More),
+            | Kind::Other => self.on_control_frame(head, &payload).map(|()| Step::Continue),
         }
     }
 
     /// Handles the header of a DATA frame. The payload is then passed on as it arrives.
-    fn begin_data(&mut self, head: Head) -> Result<Step, Code> {
-        let padded = usize::from(head.has(PADDED));
-        let Some(rest) = self.input.get(HEAD_BYTES..HEAD_BYTES + padded) else {
-            return Ok(Step::Wait);
+    fn begin_data(&mut self, head: FrameHeader) -> Result<Step, ErrorCode> {
+        let padded = usize::from(head.has_flag(PADDED));
+        let Some(rest) = self.input.get(HEADER_BYTES..HEADER_BYTES + padded) else {
+            return Ok(Step::NeedInput);
         };
         let padding = rest.first().map_or(0, |padding| usize::from(*padding));
-        let left = head.len.checked_sub(padding + padded).ok_or(Code::Protocol)?;
+        let remaining = head.len.checked_sub(padding + padded).ok_or(ErrorCode::Protocol)?;
         if head.stream == 0 {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
-        self.input.advance(HEAD_BYTES + padded);
-        self.progress = true;
-        self.take_window(head.len)?;
-        let end = head.has(END_STREAM);
-        if left == 0 && !end {
-            self.spend_frame()?;
+        self.input.advance(HEADER_BYTES + padded);
+        self.has_progressed = true;
+        self.consume_window(head.len)?;
+        let end = head.has_flag(END_STREAM);
+        if remaining == 0 && !end {
+            self.charge_frame_budget()?;
         }
         let stream = self.data_stream(head, padding + padded)?;
-        self.reading = Reading::Data(Data { stream, left, padding, end });
-        Ok(Step::More)
+        self.read_state = ReadState::Data(Data { stream, remaining, padding, end });
+        Ok(Step::Continue)
     }
 
     /// Returns the stream that receives a DATA frame's payload, or `None` to discard the payload.
-    fn data_stream(&mut self, head: Head, padding: usize) -> Result<Option<StreamId>, Code> {
+    fn data_stream(
+        &mut self,
+        head: FrameHeader,
+        padding: usize,
+    ) -> Result<Option<StreamId>, ErrorCode> {
         let id = head.stream;
-        if self.ignored.contains(&id) {
+        if self.recently_reset.contains(&id) {
             return Ok(None);
         }
-        let Some(stream) = self.live(id) else {
+        let Some(stream) = self.live_stream(id) else {
             if self.is_idle_stream(id) {
-                return Err(Code::Protocol);
+                return Err(ErrorCode::Protocol);
             }
             if self.side == Side::Client {
-                return self.ignore_late_frame(id, head.has(END_STREAM)).map(|()| None);
+                return self.ignore_late_frame(id, head.has_flag(END_STREAM)).map(|()| None);
             }
-            self.stream_error(id, Code::StreamClosed)?;
+            self.stream_error(id, ErrorCode::StreamClosed)?;
             return Ok(None);
         };
         match stream.incoming.begin_frame(head.len, padding) {
             Ok(()) => Ok(Some(id)),
             Err(code) => {
-                if code == Code::Protocol {
+                if code == ErrorCode::Protocol {
                     self.report_malformed(id, "the body is longer than content-length");
                 }
                 self.stream_error(id, code).map(|()| None)
@@ -221,44 +227,45 @@ impl<A: CommonAction> Connection<A> {
 
     /// Ignores a frame on a stream that this client has abandoned. The server may not have received
     /// the reset yet.
-    fn ignore_late_frame(&mut self, id: StreamId, end: bool) -> Result<(), Code> {
+    fn ignore_late_frame(&mut self, id: StreamId, end: bool) -> Result<(), ErrorCode> {
         if end {
             self.pending_resets.forget(id);
         }
-        self.spend_frame()
+        self.charge_frame_budget()
     }
 
     /// Charges `count` bytes to the connection's receive window. The window is replenished
     /// regardless of the stream's state, so that a stalled stream cannot block the others.
-    fn take_window(&mut self, count: usize) -> Result<(), Code> {
-        self.window = self.window.checked_sub(count).ok_or(Code::FlowControl)?;
+    fn consume_window(&mut self, count: usize) -> Result<(), ErrorCode> {
+        self.receive_window =
+            self.receive_window.checked_sub(count).ok_or(ErrorCode::FlowControl)?;
         self.replenish_window();
         Ok(())
     }
 
     /// Sends `WINDOW_UPDATE` for the connection once more than half of its receive window is used.
     pub(super) fn replenish_window(&mut self) {
-        let most = usize::try_from(MAX_31).unwrap_or(usize::MAX);
-        let most = self.limits.window_bytes_max.clamp(WINDOW, most);
-        let more = most - self.window.min(most);
+        let most = usize::try_from(U31_MAX).unwrap_or(usize::MAX);
+        let most = self.limits.window_bytes_max.clamp(INITIAL_WINDOW, most);
+        let more = most - self.receive_window.min(most);
         if more > most / 2 {
-            self.window += more;
-            let more = u32::try_from(more).unwrap_or(MAX_31);
+            self.receive_window += more;
+            let more = u32::try_from(more).unwrap_or(U31_MAX);
             let out = &mut self.sender.outbox;
             frame::put(out, Kind::WindowUpdate, 0, 0, &more.to_be_bytes());
         }
     }
 
     /// Passes on the available part of a DATA frame's payload, and skips its padding.
-    fn read_data(&mut self, mut data: Data) -> Result<Step, Code> {
-        if data.left > 0 {
-            let count = data.left.min(self.input.len());
+    fn read_data(&mut self, mut data: Data) -> Result<Step, ErrorCode> {
+        if data.remaining > 0 {
+            let count = data.remaining.min(self.input.len());
             if count == 0 {
-                return Ok(Step::Wait);
+                return Ok(Step::NeedInput);
             }
-            data.left -= count;
-            self.reading = Reading::Data(data);
-            let bytes = cut_off(&mut self.input, count);
+            data.remaining -= count;
+            self.read_state = ReadState::Data(data);
+            let bytes = take_front(&mut self.input, count);
             let stream = data.stream.and_then(|id| self.streams.get_mut(&id));
             if let Some(stream) = stream.filter(|stream| stream.incoming.is_open()) {
                 stream.read_wait_start = self.clock.now();
@@ -267,25 +274,25 @@ impl<A: CommonAction> Connection<A> {
                     stream.write_wait_start = self.clock.now();
                 }
                 stream.continue_timeout = Duration::ZERO;
-                stream.incoming.arrive(bytes);
+                stream.incoming.push_data(bytes);
             }
         } else {
             let count = data.padding.min(self.input.len());
             self.input.advance(count);
             data.padding -= count;
-            self.reading = Reading::Data(data);
+            self.read_state = ReadState::Data(data);
             if data.padding > 0 {
-                return Ok(Step::Wait);
+                return Ok(Step::NeedInput);
             }
-            self.reading = Reading::Frame;
-            return self.end_data(data).map(|()| Step::More);
+            self.read_state = ReadState::Frame;
+            return self.end_data(data).map(|()| Step::Continue);
         }
         data.stream.into_iter().for_each(|id| self.deliver(id));
-        Ok(Step::More)
+        Ok(Step::Continue)
     }
 
     /// Handles the end of a DATA frame.
-    fn end_data(&mut self, data: Data) -> Result<(), Code> {
+    fn end_data(&mut self, data: Data) -> Result<(), ErrorCode> {
         let Some(id) = data.stream else { return Ok(()) };
         let Some(stream) = self.streams.get_mut(&id) else { return Ok(()) };
         if data.end
@@ -299,66 +306,71 @@ impl<A: CommonAction> Connection<A> {
             self.on_receive_end(id);
         }
         self.deliver(id);
-        self.grant(id);
+        self.send_window_update(id);
         Ok(())
     }
 
     /// Handles a HEADERS frame.
-    fn headers(&mut self, head: Head, mut payload: BytesMut) -> Result<Step, Code> {
+    fn headers(&mut self, head: FrameHeader, mut payload: BytesMut) -> Result<Step, ErrorCode> {
         if head.stream == 0 {
-            return Err(Code::Protocol);
+            return Err(ErrorCode::Protocol);
         }
         let (mut padding, mut self_dependent) = (0, false);
-        if head.has(PADDED) {
-            padding = usize::from(*payload.first().ok_or(Code::FrameSize)?);
+        if head.has_flag(PADDED) {
+            padding = usize::from(*payload.first().ok_or(ErrorCode::FrameSize)?);
             payload.advance(1);
         }
-        if head.has(PRIORITY) {
+        if head.has_flag(PRIORITY) {
             // Priorities are deprecated and ignored (RFC 9113, section 5.3), but a stream must not
             // depend on itself (RFC 7540, section 5.3.1).
-            let priority = payload.get(..5).ok_or(Code::FrameSize)?;
-            self_dependent = frame::number(priority) == head.stream;
+            let priority = payload.get(..5).ok_or(ErrorCode::FrameSize)?;
+            self_dependent = frame::read_u31(priority) == head.stream;
             payload.advance(5);
         }
-        payload.truncate(payload.len().checked_sub(padding).ok_or(Code::Protocol)?);
-        let end = head.has(END_STREAM);
-        if head.has(END_HEADERS) {
-            return self.section(head.stream, end, self_dependent, &payload);
+        payload.truncate(payload.len().checked_sub(padding).ok_or(ErrorCode::Protocol)?);
+        let end = head.has_flag(END_STREAM);
+        if head.has_flag(END_HEADERS) {
+            return self.decode_header_block(head.stream, end, self_dependent, &payload);
         }
-        unpin(&mut payload);
-        self.block =
-            Some(Block { stream: head.stream, end, self_dependent, text: payload, frames: 1 });
-        Ok(Step::More)
+        release_read_buffer(&mut payload);
+        self.partial_header_block = Some(PartialHeaderBlock {
+            stream: head.stream,
+            end,
+            self_dependent,
+            text: payload,
+            frames: 1,
+        });
+        Ok(Step::Continue)
     }
 
     /// Handles a CONTINUATION frame. Their number and total size are limited to prevent a
     /// CONTINUATION flood (CVE-2024-27316).
-    fn continuation(&mut self, head: Head, payload: &[u8]) -> Result<Step, Code> {
-        let Some(block) = &mut self.block else { return Err(Code::Protocol) };
+    fn on_continuation(&mut self, head: FrameHeader, payload: &[u8]) -> Result<Step, ErrorCode> {
+        let Some(block) = &mut self.partial_header_block else { return Err(ErrorCode::Protocol) };
         block.text.extend_from_slice(payload);
         block.frames += 1;
         let bytes_max = self.limits.head_bytes.saturating_mul(2).max(PAYLOAD_MAX);
         if block.text.len() > bytes_max || block.frames > FRAMES_MAX {
-            return Err(Code::EnhanceYourCalm);
+            return Err(ErrorCode::EnhanceYourCalm);
         }
-        if !head.has(END_HEADERS) {
-            return Ok(Step::More);
+        if !head.has_flag(END_HEADERS) {
+            return Ok(Step::Continue);
         }
-        let Some(block) = self.block.take() else { return Err(Code::Protocol) };
-        self.progress = true;
-        self.section(block.stream, block.end, block.self_dependent, &block.text)
+        let Some(block) = self.partial_header_block.take() else { return Err(ErrorCode::Protocol) };
+        self.has_progressed = true;
+        self.decode_header_block(block.stream, block.end, block.self_dependent, &block.text)
     }
 
     /// Decodes a complete header block. Blocks of ignored streams are decoded too, because later
     /// blocks depend on the HPACK state. If the stream's priority makes it depend on itself, the
     /// block is marked as malformed.
-    fn section(
+    fn decode_header_block(
         &mut self,
         stream: StreamId,
         end: bool,
         self_dependent: bool,
         block: &[u8],
-    ) -> Result<Step, Code> {
+    ) -> Result<Step, ErrorCode> {
         let (count, bytes) = self.size_hint;
         let mut section = Section::with_capacity(count + SPARE_FIELDS, bytes + SPARE_BYTES);
         if self_dependent {
@@ -366,26 +378,29 @@ impl<A: CommonAction> Connection<A> {
         }
         let limits = &self.limits;
         let read = self.decoder.decode(block, |name, value| section.add(name, value, limits));
-        read.map_err(|_| Code::Compression)?;
-        if self.ignored.contains(&stream) {
-            return Ok(Step::More);
+        read.map_err(|_| ErrorCode::Compression)?;
+        if self.recently_reset.contains(&stream) {
+            return Ok(Step::Continue);
         }
-        if self.live(stream).is_none() {
+        if self.live_stream(stream).is_none() {
             if self.side == Side::Client && !self.is_idle_stream(stream) {
-                return self.ignore_late_frame(stream, end).map(|()| Step::More);
+                return self.ignore_late_frame(stream, end).map(|()| Step::Continue);
             }
-            if self.side == Side::Client || stream <= self.last || stream.is_multiple_of(2) {
-                return Err(Code::Protocol);
+            if self.side == Side::Client
+                || stream <= self.last_stream_id
+                || stream.is_multiple_of(2)
+            {
+                return Err(ErrorCode::Protocol);
             }
             if self.lifecycle == Lifecycle::Draining {
                 // Ignore the new stream without a reset. The final GOAWAY already informs the
                 // client that this stream will not be processed.
-                self.ignore(stream);
-                return Ok(Step::More);
+                self.ignore_stream(stream);
+                return Ok(Step::Continue);
             }
             let (count, bytes) = section.size();
             self.size_hint = (count.min(SIZE_HINT_MAX.0), bytes.min(SIZE_HINT_MAX.1));
-            self.last = stream;
+            self.last_stream_id = stream;
             self.timers.clear(Timer::Idle);
         }
         Ok(Step::Event(Event { stream, section, end }))

@@ -6,8 +6,8 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{
-    Fields, RequestHead, ResponseHead, Span, text, unchecked_path, valid_authority, valid_name,
-    valid_phrase, valid_target,
+    Fields, RequestHead, ResponseHead, Span, is_valid_authority, is_valid_phrase, text,
+    unchecked_path, valid_name, valid_target,
 };
 use crate::protocols::http1::{escape, framing, rules};
 use ParseError::Malformed;
@@ -17,15 +17,15 @@ use http::{Method, StatusCode, Version};
 #[derive(Debug)]
 pub(super) struct Section {
     fields: Fields,
-    /// The value of each pseudo-header, in the order of [`PSEUDO`].
-    pseudo: [Option<Span>; PSEUDO.len()],
+    /// The value of each pseudo-header, in the order of [`PSEUDO_HEADERS`].
+    pseudo: [Option<Span>; PSEUDO_HEADERS.len()],
     /// The section's size so far, as it would be in HTTP/1.
     size: usize,
     /// The values of the `cookie` fields after the first, each preceded by `; `.
     cookies: Vec<u8>,
-    flaw: Option<ParseError>,
-    /// The name of the field that caused `flaw`, if that name is safe to log.
-    culprit: Option<String>,
+    error: Option<ParseError>,
+    /// The name of the field that caused `error`, if that name is safe to log.
+    invalid_field_name: Option<String>,
 }
 
 /// The reason why a field section was rejected.
@@ -34,7 +34,7 @@ pub(super) enum ParseError {
     /// The section is malformed, so the stream is reset. The text describes the cause, for logs.
     Malformed(&'static str),
     /// The section arrived after the peer had ended the stream.
-    Late,
+    AfterEndStream,
     /// The message is well-formed but unacceptable. A server can send an error response.
     Refused(Reason),
 }
@@ -57,13 +57,13 @@ impl Section {
     /// Creates an empty section with capacity for `count` fields and `bytes` bytes.
     pub(super) fn with_capacity(count: usize, bytes: usize) -> Self {
         let fields = Fields::with_capacity(count, bytes);
-        let pseudo = [None; PSEUDO.len()];
-        Self { fields, pseudo, size: 0, cookies: Vec::new(), flaw: None, culprit: None }
+        let pseudo = [None; PSEUDO_HEADERS.len()];
+        Self { fields, pseudo, size: 0, cookies: Vec::new(), error: None, invalid_field_name: None }
     }
 
     /// Marks the section as malformed, regardless of its fields.
     pub(super) const fn mark_malformed(&mut self, cause: &'static str) {
-        self.flaw = Some(Malformed(cause));
+        self.error = Some(Malformed(cause));
     }
 
     /// Adds a decoded field. After the first error, further fields are ignored.
@@ -71,22 +71,22 @@ impl Section {
     /// The limits apply to the section's HTTP/1 form, so that both versions accept the same
     /// requests. That form has no names of pseudo-headers, and only one `cookie` field.
     pub(super) fn add(&mut self, name: &[u8], value: &[u8], limits: &Limits) {
-        if self.flaw.is_some() {
+        if self.error.is_some() {
             return;
         }
         let joins = name == b"cookie" && self.fields.get("cookie").is_some();
         let unnamed = joins || name.starts_with(b":");
-        let overhead = if unnamed { SEPARATOR.len() } else { name.len() + FIELD_BYTES };
+        let overhead = if unnamed { COOKIE_SEPARATOR.len() } else { name.len() + FIELD_BYTES };
         self.size = self.size.saturating_add(overhead + value.len());
         if self.size > limits.head_bytes || !joins && self.fields.len() >= limits.head_fields {
             let target = name == b":path" && value.len() > limits.head_bytes / 2;
             let reason = if target { Reason::TargetTooLong } else { Reason::HeadTooLarge };
-            self.flaw = Some(ParseError::Refused(reason));
-        } else if let Err(cause) = self.keep(name, value, joins) {
-            self.flaw = Some(Malformed(cause));
+            self.error = Some(ParseError::Refused(reason));
+        } else if let Err(cause) = self.store_field(name, value, joins) {
+            self.error = Some(Malformed(cause));
             // A name that is not a token may be a whole header line, with a secret.
             let is_token = valid_name(name.strip_prefix(b":").unwrap_or(name));
-            self.culprit = is_token.then(|| excerpt(name));
+            self.invalid_field_name = is_token.then(|| excerpt(name));
         }
     }
 
@@ -95,13 +95,13 @@ impl Section {
     ///
     /// Whitespace around a value is removed as in HTTP/1, although RFC 9113 makes it an error.
     /// Common clients send it, and browsers and other proxies accept it.
-    fn keep(&mut self, name: &[u8], value: &[u8], joins: bool) -> Result<(), &'static str> {
-        if !valid_phrase(value) {
+    fn store_field(&mut self, name: &[u8], value: &[u8], joins: bool) -> Result<(), &'static str> {
+        if !is_valid_phrase(value) {
             return Err("a header value contains a control character");
         }
         let trimmed = value.trim_ascii();
         if name.starts_with(b":") {
-            let known = PSEUDO.iter().position(|pseudo| *pseudo == name);
+            let known = PSEUDO_HEADERS.iter().position(|pseudo| *pseudo == name);
             let slot = known.and_then(|at| self.pseudo.get_mut(at));
             let slot = slot.ok_or("a pseudo-header is unknown")?;
             if slot.is_some() || !self.fields.is_empty() {
@@ -123,7 +123,7 @@ impl Section {
         } else if !joins {
             self.fields.push(name, trimmed);
         } else if !trimmed.is_empty() {
-            self.cookies.extend_from_slice(SEPARATOR);
+            self.cookies.extend_from_slice(COOKIE_SEPARATOR);
             self.cookies.extend_from_slice(trimmed);
         }
         Ok(())
@@ -146,8 +146,8 @@ impl Section {
     }
 
     /// Returns the name of the field that made the section malformed, if there is one to log.
-    pub(super) fn culprit(&self) -> Option<String> {
-        self.culprit.clone()
+    pub(super) fn invalid_field_name(&self) -> Option<String> {
+        self.invalid_field_name.clone()
     }
 
     /// Returns the method and the path without secrets, as far as they are known, for logging.
@@ -181,7 +181,7 @@ impl Section {
             _ => return Err(ParseError::Refused(Reason::BadRequest)),
         };
         let target = self.target(path.ok_or(Malformed(":path is missing"))?)?;
-        self.take_host(authority, default_port)?;
+        self.insert_host(authority, default_port)?;
         if self.pseudo_value(protocol).is_some_and(|name| !name.eq_ignore_ascii_case(b"websocket"))
         {
             return Err(NOT_IMPLEMENTED);
@@ -257,8 +257,8 @@ impl Section {
     /// Returns the first error, if any. Otherwise combines all `cookie` fields into one, because
     /// HTTP/2 allows sending them separately (RFC 9113, section 8.2.3).
     fn finish(&mut self) -> Result<(), ParseError> {
-        self.flaw.map_or(Ok(()), Err)?;
-        if let Some(others) = self.cookies.strip_prefix(SEPARATOR) {
+        self.error.map_or(Ok(()), Err)?;
+        if let Some(others) = self.cookies.strip_prefix(COOKIE_SEPARATOR) {
             let joined = match self.fields.get("cookie") {
                 Some([]) | None => others.to_vec(),
                 Some(first) => [first, &self.cookies].concat(),
@@ -269,13 +269,13 @@ impl Section {
     }
 
     fn pseudo_value(&self, pseudo: Option<Span>) -> Option<&[u8]> {
-        pseudo.map(|span| self.fields.at(span))
+        pseudo.map(|span| self.fields.bytes_at(span))
     }
 
     /// Converts `:path` to a request target in origin form, or `*` for OPTIONS. As in HTTP/1,
     /// non-ASCII characters that a client sent unescaped are percent-encoded.
     fn target(&mut self, path: Span) -> Result<Span, ParseError> {
-        let text = self.fields.at(path);
+        let text = self.fields.bytes_at(path);
         if !matches!(text, [b'/', ..] | b"*") {
             return Err(Malformed(":path does not start with a slash"));
         }
@@ -292,14 +292,14 @@ impl Section {
     /// Inserts `:authority` as the first header, `host`. If the request has both, they must match
     /// apart from case and the scheme's `default_port`, or different recipients could route the
     /// request to different hosts.
-    fn take_host(
+    fn insert_host(
         &mut self,
         authority: Option<Span>,
         default_port: &[u8],
     ) -> Result<(), ParseError> {
         let Some(authority) = authority else { return Ok(()) };
-        let named = self.fields.at(authority);
-        if !valid_authority(named) {
+        let named = self.fields.bytes_at(authority);
+        if !is_valid_authority(named) {
             return Err(Malformed(":authority is not a host with an optional port"));
         }
         let named = named.strip_suffix(default_port).unwrap_or(named);
@@ -332,14 +332,14 @@ fn is_connection_specific(name: &[u8]) -> bool {
 const NOT_IMPLEMENTED: ParseError = ParseError::Refused(Reason::NotImplemented);
 
 /// The known pseudo-headers (RFC 9113, sections 8.3.1 and 8.3.2; RFC 8441, section 4).
-const PSEUDO: [&[u8]; 6] =
+const PSEUDO_HEADERS: [&[u8]; 6] =
     [b":method", b":scheme", b":authority", b":path", b":protocol", b":status"];
 
 /// The bytes that HTTP/1 adds to each field: a colon, a space and CRLF.
 const FIELD_BYTES: usize = 4;
 
 /// The separator between the values of `cookie` fields.
-const SEPARATOR: &[u8] = b"; ";
+const COOKIE_SEPARATOR: &[u8] = b"; ";
 
 /// The maximum length of a name or path that is logged for a malformed request.
 const EXCERPT_BYTES: usize = 256;

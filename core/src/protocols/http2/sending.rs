@@ -3,7 +3,7 @@
 
 use super::StreamId;
 use super::flow::Outgoing;
-use super::frame::{self, END_HEADERS, END_STREAM, Head, Kind, PAYLOAD_MAX};
+use super::frame::{self, END_HEADERS, END_STREAM, FrameHeader, Kind, PAYLOAD_MAX};
 use super::hpack::Encoder;
 use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
@@ -17,7 +17,7 @@ pub(super) struct Sender {
     /// The total number of bytes that the socket has accepted.
     bytes_sent: u64,
     /// Markers for the stream frames in the outbox, oldest first.
-    marks: VecDeque<Mark>,
+    frame_markers: VecDeque<FrameMarker>,
     encoder: Encoder,
     /// The header block that is being encoded.
     block: Vec<u8>,
@@ -30,40 +30,45 @@ pub(super) struct Sender {
     /// The streams that may have data to send.
     ready: SortedSet<StreamId>,
     /// The stream that sent most recently, which is the position of the round-robin scheduler.
-    pub(super) turn: StreamId,
+    pub(super) last_scheduled: StreamId,
 }
 
 /// Marks the end of a frame in the outbox, so that its stream can be updated once the socket
 /// accepts the frame.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Mark {
-    at: u64,
+pub(super) struct FrameMarker {
+    end_offset: u64,
     pub(super) stream: StreamId,
     /// The number of body bytes in the frame.
-    pub(super) taken: usize,
+    pub(super) body_bytes: usize,
     /// Whether the frame ends the outgoing side of the stream.
-    pub(super) last: bool,
+    pub(super) ends_stream: bool,
 }
 
 impl Sender {
     pub(super) fn new() -> Self {
-        Self { window: WINDOW, window_max: WINDOW, stream_window: WINDOW, ..Self::default() }
+        Self {
+            window: INITIAL_WINDOW,
+            window_max: INITIAL_WINDOW,
+            stream_window: INITIAL_WINDOW,
+            ..Self::default()
+        }
     }
 
     /// Starts a header block for a head or trailer section.
-    pub(super) fn begin(&mut self) {
+    pub(super) fn begin_block(&mut self) {
         self.block.clear();
-        self.encoder.begin(&mut self.block);
+        self.encoder.begin_block(&mut self.block);
     }
 
     /// Adds a field to the header block. Converts the name to lowercase and removes whitespace
     /// around the value, as HTTP/2 requires.
-    pub(super) fn field(&mut self, name: &[u8], value: &[u8]) {
+    pub(super) fn encode_field(&mut self, name: &[u8], value: &[u8]) {
         let value = value.trim_ascii();
         if name.iter().any(u8::is_ascii_uppercase) {
-            self.encoder.field(&name.to_ascii_lowercase(), value, &mut self.block);
+            self.encoder.encode_field(&name.to_ascii_lowercase(), value, &mut self.block);
         } else {
-            self.encoder.field(name, value, &mut self.block);
+            self.encoder.encode_field(name, value, &mut self.block);
         }
     }
 
@@ -77,7 +82,7 @@ impl Sender {
             frame::put(&mut self.outbox, kind, flags, stream, part);
             (kind, flags) = (Kind::Continuation, 0);
         }
-        self.mark(stream, 0, end);
+        self.push_marker(stream, 0, end);
         if self.block.capacity() > BLOCK_CAPACITY_MAX {
             self.block = Vec::new();
         }
@@ -90,17 +95,17 @@ impl Sender {
         stream: StreamId,
         body: &mut Outgoing,
     ) -> Option<(usize, bool)> {
-        let (len, last) = body.ready(self.window)?;
+        let (len, last) = body.next_frame_len(self.window)?;
         let flags = if last { END_STREAM } else { 0 };
-        Head { len, kind: Kind::Data, flags, stream }.put(&mut self.outbox, &[]);
+        FrameHeader { len, kind: Kind::Data, flags, stream }.put(&mut self.outbox, &[]);
         body.take(len, |piece| self.outbox.push(piece));
         self.window -= i64::try_from(len).unwrap_or(i64::MAX);
-        self.mark(stream, len, last);
+        self.push_marker(stream, len, last);
         Some((len, last))
     }
 
     /// Marks a stream as ready to send.
-    pub(super) fn wake(&mut self, stream: StreamId) {
+    pub(super) fn mark_ready(&mut self, stream: StreamId) {
         self.ready.insert(stream);
     }
 
@@ -110,19 +115,19 @@ impl Sender {
     }
 
     /// Removes a stream that cannot send now from the ready set.
-    pub(super) fn rest(&mut self, stream: StreamId) {
+    pub(super) fn mark_blocked(&mut self, stream: StreamId) {
         self.ready.remove(&stream);
     }
 
     /// Returns the next stream to send, round-robin in order of stream ID.
-    pub(super) fn next_turn(&self) -> Option<StreamId> {
-        let behind = self.ready.range(self.turn.saturating_add(1)..).next();
+    pub(super) fn next_ready_stream(&self) -> Option<StreamId> {
+        let behind = self.ready.range(self.last_scheduled.saturating_add(1)..).next();
         behind.or_else(|| self.ready.first()).copied()
     }
 
     /// Removes `count` bytes that the socket has accepted from the outbox. Returns whether any
     /// bytes were removed.
-    pub(super) fn sent(&mut self, count: usize) -> bool {
+    pub(super) fn on_sent(&mut self, count: usize) -> bool {
         let count = count.min(self.outbox.len());
         self.outbox.advance(count);
         self.bytes_sent += u64::try_from(count).unwrap_or_default();
@@ -130,15 +135,19 @@ impl Sender {
     }
 
     /// Removes and returns the marker of the next frame that the socket has accepted completely.
-    pub(super) fn next_sent(&mut self) -> Option<Mark> {
-        self.marks.pop_front_if(|mark| mark.at <= self.bytes_sent)
+    pub(super) fn next_sent(&mut self) -> Option<FrameMarker> {
+        self.frame_markers.pop_front_if(|mark| mark.end_offset <= self.bytes_sent)
     }
 
     /// Returns the streams with frames that the driver has committed to writing. Those frames may
     /// already have been sent, although the driver has not reported it yet.
-    pub(super) fn sealed(&self) -> SortedSet<StreamId> {
+    pub(super) fn committed_streams(&self) -> SortedSet<StreamId> {
         let until = self.bytes_sent + u64::try_from(self.outbox.committed()).unwrap_or_default();
-        self.marks.iter().take_while(|mark| mark.at <= until).map(|mark| mark.stream).collect()
+        self.frame_markers
+            .iter()
+            .take_while(|mark| mark.end_offset <= until)
+            .map(|mark| mark.stream)
+            .collect()
     }
 
     /// Resets the sender and returns the number of unsent bytes that were discarded.
@@ -153,14 +162,14 @@ impl Sender {
         self.encoder.resize(size);
     }
 
-    fn mark(&mut self, stream: StreamId, taken: usize, last: bool) {
-        let at = self.bytes_sent + u64::try_from(self.outbox.len()).unwrap_or_default();
-        self.marks.push_back(Mark { at, stream, taken, last });
+    fn push_marker(&mut self, stream: StreamId, body_bytes: usize, ends_stream: bool) {
+        let end_offset = self.bytes_sent + u64::try_from(self.outbox.len()).unwrap_or_default();
+        self.frame_markers.push_back(FrameMarker { end_offset, stream, body_bytes, ends_stream });
     }
 }
 
 /// The initial flow-control window of connections and streams (RFC 9113, section 6.9.2).
-pub(super) const WINDOW: i64 = 65_535;
+pub(super) const INITIAL_WINDOW: i64 = 65_535;
 
 /// The header block buffer is deallocated after use if its capacity exceeds this size.
 const BLOCK_CAPACITY_MAX: usize = 4096;

@@ -25,7 +25,7 @@
 use super::StreamId;
 use super::connection::{Connection, Side};
 use super::flow::{Buffered, Incoming};
-use super::frame::Code;
+use super::frame::ErrorCode;
 use super::receiving::Event;
 use super::section::{ParseError, ParsedRequest, Section};
 use super::settings;
@@ -135,7 +135,7 @@ pub enum Action {
 pub struct Machine {
     conn: Connection<Action>,
     /// The RNG that generates `Sec-WebSocket-Key` values.
-    keys: Rng,
+    websocket_key_rng: Rng,
     /// The most recent wall-clock time received as an input, for the `Date` header.
     unix_time: Option<UnixTime>,
 }
@@ -145,14 +145,14 @@ impl Machine {
     /// used to generate `Sec-WebSocket-Key` values.
     pub fn new(now: Instant, limits: Arc<Limits>, seed: Seed) -> Self {
         let mut conn = Connection::new(now, limits, Side::Server);
-        conn.set(&[
+        conn.send_settings(&[
             (settings::MAX_CONCURRENT_STREAMS, streams_max(&conn.limits)),
             (settings::INITIAL_WINDOW_SIZE, conn.stream_window()),
             (settings::MAX_HEADER_LIST_SIZE, settings::header_list_size(&conn.limits)),
             (settings::ENABLE_CONNECT_PROTOCOL, 1),
         ]);
         conn.replenish_window();
-        Self { conn, keys: seed.into_rng(), unix_time: None }
+        Self { conn, websocket_key_rng: seed.into_rng(), unix_time: None }
     }
 
     /// Returns the data that is waiting to be written to the socket.
@@ -175,7 +175,7 @@ impl Machine {
     pub fn owes_body(&self, stream: StreamId) -> bool {
         let stream = self.conn.streams.get(&stream);
         stream
-            .is_some_and(|stream| stream.incoming.is_wanted() && stream.continue_timeout.is_zero())
+            .is_some_and(|stream| stream.incoming.wants_data() && stream.continue_timeout.is_zero())
     }
 
     /// Returns whether the connection can make progress only if the client acts: the client must
@@ -185,7 +185,7 @@ impl Machine {
         let mut streams = self.conn.streams.iter();
         !self.outbox().is_empty()
             || streams.all(|(id, stream)| {
-                let silent = stream.is_grpc || stream.upgrade == Upgrade::Granted;
+                let silent = stream.is_grpc || stream.upgrade == Upgrade::Accepted;
                 stream.outgoing.has_pending() || self.owes_body(*id) && !silent
             })
     }
@@ -197,7 +197,7 @@ impl Machine {
     pub(crate) fn set_duplex(&mut self, now: Instant, stream: StreamId, duplex: bool) {
         self.conn.clock.advance(now);
         self.conn.set_duplex(stream, duplex);
-        self.conn.settle(Activity::Neither);
+        self.conn.advance(Activity::Neither);
     }
 
     /// Returns how much of a request's body is buffered, before any credit is granted for it.
@@ -225,12 +225,12 @@ impl Machine {
 
     fn read(&mut self) {
         while let Some(Event { stream, section, end }) = self.conn.next_event() {
-            let known = self.conn.live(stream).is_some();
+            let known = self.conn.live_stream(stream).is_some();
             let (is_head, is_grpc) = (section.is_head(), section.is_grpc());
             let taken = if known {
-                self.conn.take_trailers(stream, section, end)
+                self.conn.on_trailers(stream, section, end)
             } else {
-                self.begin(stream, section, end)
+                self.begin_request(stream, section, end)
             };
             let code = match taken {
                 Ok(()) => continue,
@@ -238,18 +238,19 @@ impl Machine {
                     if known {
                         self.conn.report_malformed(stream, cause);
                     }
-                    Code::Protocol
+                    ErrorCode::Protocol
                 }
-                Err(ParseError::Late) => Code::StreamClosed,
-                Err(ParseError::Refused(Reason::StreamLimit)) => Code::RefusedStream,
+                Err(ParseError::AfterEndStream) => ErrorCode::StreamClosed,
+                Err(ParseError::Refused(Reason::StreamLimit)) => ErrorCode::RefusedStream,
                 Err(ParseError::Refused(reason)) => {
                     if !known {
                         let window = self.conn.stream_window();
-                        let stream = self.conn.open(stream, Incoming::new(window, None, end));
+                        let stream =
+                            self.conn.open_stream(stream, Incoming::new(window, None, end));
                         (stream.is_head, stream.is_grpc, stream.refused) = (is_head, is_grpc, true);
                     }
                     self.refuse(stream, reason);
-                    if self.conn.spend_reset().is_err() {
+                    if self.conn.charge_reset_budget().is_err() {
                         // Too many requests were rejected. Drain the connection instead of failing
                         // it, because it may come from a proxy that considers those requests valid
                         // and also carries other clients' requests.
@@ -259,13 +260,18 @@ impl Machine {
                 }
             };
             if let Err(code) = self.conn.stream_error(stream, code) {
-                self.conn.refuse(code);
+                self.conn.connection_error(code);
             }
         }
     }
 
     /// Validates a request head and opens its stream.
-    fn begin(&mut self, id: StreamId, mut section: Section, end: bool) -> Result<(), ParseError> {
+    fn begin_request(
+        &mut self,
+        id: StreamId,
+        mut section: Section,
+        end: bool,
+    ) -> Result<(), ParseError> {
         let conn = &mut self.conn;
         let limits = Arc::clone(&conn.limits);
         // HPACK can expand a few bytes to a whole head, so limit the heads' total size too.
@@ -276,15 +282,16 @@ impl Machine {
         }
         let line = section.check_request(end).inspect_err(|error| {
             if let ParseError::Malformed(cause) = *error {
-                let (header, request) = (section.culprit(), Some(section.describe_request()));
+                let (header, request) =
+                    (section.invalid_field_name(), Some(section.describe_request()));
                 conn.violations.push(Violation { stream: id, cause, header, request });
             }
         })?;
         let (_, head_bytes) = section.size();
-        let parsed = section.into_request(line, || handshake::key(&mut self.keys))?;
+        let parsed = section.into_request(line, || handshake::key(&mut self.websocket_key_rng))?;
         conn.head_bytes += head_bytes;
         let ParsedRequest { head, length, upgrade } = parsed;
-        let stream = conn.open(id, Incoming::new(conn.stream_window(), length, end));
+        let stream = conn.open_stream(id, Incoming::new(conn.stream_window(), length, end));
         stream.is_head = head.method == Method::HEAD;
         stream.is_grpc = super::is_grpc(&head.fields);
         stream.head_bytes = head_bytes;
@@ -310,8 +317,8 @@ impl Machine {
     /// owner of this state machine, or resets the stream if the response has already started.
     fn refuse(&mut self, id: StreamId, reason: Reason) {
         let Some(stream) = self.conn.streams.get_mut(&id) else { return };
-        if stream.answered {
-            self.conn.reset(id, Code::Cancel);
+        if stream.has_final_response {
+            self.conn.reset(id, ErrorCode::Cancel);
             return self.conn.fail(id, reason, true);
         }
         stream.incoming.discard();
@@ -320,7 +327,9 @@ impl Machine {
 
     /// Sends an interim or final response head.
     fn respond(&mut self, id: StreamId, head: &ResponseHead, end: bool) {
-        let Some(stream) = self.conn.streams.get_mut(&id).filter(|stream| !stream.answered) else {
+        let Some(stream) =
+            self.conn.streams.get_mut(&id).filter(|stream| !stream.has_final_response)
+        else {
             return;
         };
         let switches = head.status == StatusCode::SWITCHING_PROTOCOLS;
@@ -332,13 +341,13 @@ impl Machine {
         if head.status.is_informational() && !switches {
             return self.put_head(id, head, head.status, false);
         }
-        stream.answered = true;
+        stream.has_final_response = true;
         if switches {
             if stream.upgrade != Upgrade::Offered {
-                self.conn.reset(id, Code::Internal);
+                self.conn.reset(id, ErrorCode::Internal);
                 return self.conn.fail(id, Reason::BadResponse, true);
             }
-            stream.upgrade = Upgrade::Granted;
+            stream.upgrade = Upgrade::Accepted;
             // Disable the body timeout, because a WebSocket client may only listen.
             stream.read_timeout = Duration::MAX;
             stream.incoming.pause(false);
@@ -355,11 +364,11 @@ impl Machine {
         stream.outgoing.bodiless = framing::is_bodiless(head.status, &method);
         let length = framing::content_length(&head.fields).ok().flatten();
         let length = length.filter(|_| !stream.outgoing.bodiless);
-        if core::mem::replace(&mut stream.upgrade, Upgrade::No) == Upgrade::Offered {
+        if core::mem::replace(&mut stream.upgrade, Upgrade::None) == Upgrade::Offered {
             stream.incoming.discard();
         }
         if stream.outgoing.begin(length, end).is_err() {
-            self.conn.reset(id, Code::Internal);
+            self.conn.reset(id, ErrorCode::Internal);
             return self.conn.fail(id, Reason::BadResponse, true);
         }
         self.put_head(id, head, head.status, end);
@@ -371,24 +380,24 @@ impl Machine {
     /// Writes a response head without its hop-by-hop headers.
     fn put_head(&mut self, id: StreamId, head: &ResponseHead, status: StatusCode, end: bool) {
         let sender = &mut self.conn.sender;
-        let named = ConnectionOptions::by(&head.fields);
+        let named = ConnectionOptions::from_headers(&head.fields);
         let interim = head.status.is_informational();
         let bare = interim || status == StatusCode::NO_CONTENT;
-        sender.begin();
-        sender.field(b":status", status.as_str().as_bytes());
+        sender.begin_block();
+        sender.encode_field(b":status", status.as_str().as_bytes());
         for (name, value) in head.fields.iter() {
             let is = |other: &[u8]| name.eq_ignore_ascii_case(other);
-            let hop = rules::is_hop_by_hop(name) || named.holds(name) || is(b"upgrade");
+            let hop = rules::is_hop_by_hop(name) || named.contains(name) || is(b"upgrade");
             let length = bare && is(b"content-length");
             let accepts = interim && is(b"sec-websocket-accept");
             if !(hop || length || accepts) {
-                sender.field(name, value);
+                sender.encode_field(name, value);
             }
         }
         if let Some(unix_time) =
             self.unix_time.filter(|_| !interim && head.fields.get("date").is_none())
         {
-            sender.field(b"date", format!("{unix_time}").as_bytes());
+            sender.encode_field(b"date", format!("{unix_time}").as_bytes());
         }
         sender.put_block(id, end);
     }
@@ -396,8 +405,8 @@ impl Machine {
     /// Handles an `Abort` input: resets the stream if it is open. If the stream was already
     /// canceled, stops counting it toward the client's stream limit.
     fn abort(&mut self, id: StreamId) {
-        if !self.conn.canceled.remove(&id) && self.conn.forget(id).is_some() {
-            self.conn.reset(id, Code::Internal);
+        if !self.conn.canceled.remove(&id) && self.conn.remove_stream(id).is_some() {
+            self.conn.reset(id, ErrorCode::Internal);
         }
     }
 }
@@ -417,17 +426,17 @@ impl crate::Machine for Machine {
                 self.conn.violations.clear();
                 self.conn.receive(bytes);
                 self.read();
-                Activity::In
+                Activity::Received
             }
             Input::Eof | Input::Truncated => {
-                self.conn.end_input();
+                self.conn.on_eof();
                 Activity::Neither
             }
             Input::Lost => {
                 self.conn.close_lost(Reason::ConnectionLost);
                 Activity::Neither
             }
-            Input::Sent(count) => self.conn.sent(count),
+            Input::Sent(count) => self.conn.on_sent(count),
             Input::Respond { stream, head, end } => {
                 self.respond(stream, &head, end);
                 named = Some(stream);
@@ -448,7 +457,7 @@ impl crate::Machine for Machine {
                 Activity::Neither
             }
             Input::Credit(stream, count) => {
-                self.conn.credit(stream, count);
+                self.conn.add_credit(stream, count);
                 named = Some(stream);
                 Activity::Neither
             }
@@ -461,28 +470,28 @@ impl crate::Machine for Machine {
                 Activity::Neither
             }
         };
-        self.conn.settle(moved);
+        self.conn.advance(moved);
         if let Some(stream) = named {
-            self.conn.watch(stream);
+            self.conn.schedule_stream_timeout(stream);
         }
     }
 
     fn tick(&mut self, now: Instant) {
         self.conn.clock.advance(now);
         while self.conn.on_timeout() {
-            self.conn.settle(Activity::Neither);
+            self.conn.advance(Activity::Neither);
         }
         while let Some((id, late)) = self.conn.next_timeout() {
             match late {
                 Timeout::Read => self.refuse(id, Reason::BodyTimeout),
-                Timeout::Linger => self.conn.reset(id, Code::NoError),
+                Timeout::Linger => self.conn.reset(id, ErrorCode::NoError),
                 Timeout::Write => {
-                    self.conn.reset(id, Code::Cancel);
+                    self.conn.reset(id, ErrorCode::Cancel);
                     self.conn.fail(id, Reason::WriteTimeout, true);
                 }
             }
-            self.conn.watch(id);
-            self.conn.settle(Activity::Neither);
+            self.conn.schedule_stream_timeout(id);
+            self.conn.advance(Activity::Neither);
         }
     }
 

@@ -14,7 +14,7 @@ use crate::protocols::http1::framing;
 ///
 /// Nothing is set aside for a gRPC call. It has no declared length, but most calls send little, and
 /// a full stream window for each would need a connection per call.
-pub(super) fn claim(fields: &Fields) -> i64 {
+pub(super) fn window_to_reserve(fields: &Fields) -> i64 {
     if super::is_grpc(fields) {
         return 0;
     }
@@ -23,14 +23,15 @@ pub(super) fn claim(fields: &Fields) -> i64 {
 }
 
 impl<A> Connection<A> {
-    /// Returns whether a body with this [`claim`] can neither block nor be blocked by the bodies of
-    /// the open streams.
+    /// Returns whether a body with this [`window_to_reserve`] can neither block nor be blocked by
+    /// the bodies of the open streams.
     pub(super) fn has_window_for(&self, claim: i64) -> bool {
         // The stream window limits how much of one body the server can leave unread.
         let unread_max = |claim: i64| claim.min(self.sender.stream_window);
-        let is_read = |stream: &Stream| stream.answered && stream.outgoing.is_forwarded();
-        let of =
-            |stream: &Stream| stream.claim.map(|claim| if is_read(stream) { 0 } else { claim });
+        let is_read = |stream: &Stream| stream.has_final_response && stream.outgoing.is_forwarded();
+        let of = |stream: &Stream| {
+            stream.reserved_window.map(|claim| if is_read(stream) { 0 } else { claim })
+        };
         let others = self.streams.values().filter_map(of).map(unread_max);
         let half = self.sender.window_max / 2;
         // The current window also reveals unread data for which nothing was set aside.

@@ -12,7 +12,7 @@ pub(super) struct Stream {
     pub(super) incoming: Incoming,
     pub(super) outgoing: Outgoing,
     /// When the stream was opened.
-    pub(super) opened: Instant,
+    pub(super) opened_at: Instant,
     /// The size of the request head, on a server.
     pub(super) head_bytes: usize,
     /// Whether the request's method is HEAD.
@@ -22,16 +22,16 @@ pub(super) struct Stream {
     /// Whether the request was rejected because of its headers.
     pub(super) refused: bool,
     /// Whether the final response has started.
-    pub(super) answered: bool,
+    pub(super) has_final_response: bool,
     /// Whether the request body continues after the end of the response.
     pub(super) duplex: bool,
     /// The number of interim responses received so far.
-    pub(super) interim: usize,
+    pub(super) interim_count: usize,
     /// On a client, the part of the server's connection window that is set aside for the request
     /// body, if there is one.
-    pub(super) claim: Option<i64>,
+    pub(super) reserved_window: Option<i64>,
     pub(super) upgrade: Upgrade,
-    pub(super) progress: Progress,
+    pub(super) send_progress: SendProgress,
     /// Maximum wait for the peer to send more on this stream, while it accepts no data either.
     pub(super) read_timeout: Duration,
     /// Extra time that is added to the read timeout while the client may be waiting for `100
@@ -39,7 +39,7 @@ pub(super) struct Stream {
     pub(super) continue_timeout: Duration,
     /// How long to wait for the rest of the request after the response is complete, measured from
     /// the last data sent. `None` unless the response completed first.
-    pub(super) lingers: Option<Duration>,
+    pub(super) linger_timeout: Option<Duration>,
     /// When the wait for the peer to send more started.
     pub(super) read_wait_start: Instant,
     /// When the wait for the peer to accept more data started.
@@ -48,10 +48,10 @@ pub(super) struct Stream {
 
 /// How much of a stream's outgoing message has been written to the socket.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]
-pub(super) enum Progress {
+pub(super) enum SendProgress {
     #[default]
     Unsent,
-    Begun,
+    Partial,
     Sent,
 }
 
@@ -59,10 +59,10 @@ pub(super) enum Progress {
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
 pub(super) enum Upgrade {
     #[default]
-    No,
+    None,
     Offered,
     /// The upgrade was accepted. Each direction now closes independently.
-    Granted,
+    Accepted,
 }
 
 impl Stream {
@@ -70,7 +70,7 @@ impl Stream {
         Self {
             incoming,
             outgoing,
-            opened: now,
+            opened_at: now,
             read_timeout: Duration::MAX,
             read_wait_start: now,
             write_wait_start: now,
@@ -87,20 +87,22 @@ impl Stream {
     /// Returns whether the stream's work is done: the incoming body was delivered or discarded, the
     /// outgoing body is in the outbox, and the stream is not waiting for the rest of a request.
     pub(super) fn is_forwarded(&self) -> bool {
-        self.outgoing.is_forwarded() && self.incoming.is_forwarded() && self.lingers.is_none()
+        self.outgoing.is_forwarded()
+            && self.incoming.is_forwarded()
+            && self.linger_timeout.is_none()
     }
 
     /// Returns the stream's earliest timeout and its kind, if the stream is waiting for the peer.
     pub(super) fn deadline(&self, limits: &Limits) -> Option<(Instant, Timeout)> {
         // The response timeout starts once the whole request has been written to the socket.
-        let due = self.incoming.is_expected() && self.progress == Progress::Sent;
-        let wanted = self.incoming.is_wanted() || due;
+        let due = self.incoming.is_awaiting_head() && self.send_progress == SendProgress::Sent;
+        let wanted = self.incoming.wants_data() || due;
         let read_timeout = self.read_timeout.saturating_add(self.continue_timeout);
         let sends = wanted.then(|| (self.read_wait_start + read_timeout, Timeout::Read));
         let takes = if self.outgoing.has_pending() {
             Some((self.write_wait_start + limits.write_timeout, Timeout::Write))
         } else {
-            self.lingers.map(|span| (self.write_wait_start + span, Timeout::Linger))
+            self.linger_timeout.map(|span| (self.write_wait_start + span, Timeout::Linger))
         };
         sends.into_iter().chain(takes).min()
     }

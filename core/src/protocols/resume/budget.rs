@@ -6,12 +6,12 @@ use core::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 /// Bounds the total by which buffers exceed [`WINDOW_MIN_BYTES`]. Clones share one total.
 #[derive(Clone, Debug)]
-pub struct Budget {
+pub struct MemoryBudget {
     total: usize,
     used: Arc<AtomicUsize>,
 }
 
-impl Budget {
+impl MemoryBudget {
     /// Creates a budget of `total` bytes.
     pub fn new(total: usize) -> Self {
         Self { total, used: Arc::default() }
@@ -22,25 +22,25 @@ impl Budget {
         self.used.load(Relaxed)
     }
 
-    pub(super) fn share(&self) -> Share {
-        Share { budget: self.clone(), bytes: 0 }
+    pub(super) fn new_reservation(&self) -> MemoryReservation {
+        MemoryReservation { budget: self.clone(), bytes: 0 }
     }
 }
 
-impl Default for Budget {
+impl Default for MemoryBudget {
     fn default() -> Self {
         Self::new(TOTAL_BYTES)
     }
 }
 
-/// One buffer's part of a [`Budget`], which is returned on drop.
+/// One buffer's part of a [`MemoryBudget`], which is returned on drop.
 #[derive(Debug)]
-pub(super) struct Share {
-    budget: Budget,
+pub(super) struct MemoryReservation {
+    budget: MemoryBudget,
     bytes: usize,
 }
 
-impl Share {
+impl MemoryReservation {
     /// Records the size of the buffer, including the data that it has promised to accept.
     pub(super) fn set(&mut self, size: usize) {
         let bytes = size.saturating_sub(WINDOW_MIN_BYTES);
@@ -58,7 +58,7 @@ impl Share {
     }
 }
 
-impl Drop for Share {
+impl Drop for MemoryReservation {
     fn drop(&mut self) {
         self.set(0);
     }

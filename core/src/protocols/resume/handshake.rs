@@ -3,7 +3,7 @@
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
 use crate::protocols::head::Fields;
-use crate::protocols::http1::rules::{RESUME, SILENCE};
+use crate::protocols::http1::rules::{RESUME_HEADER, SILENCE_HEADER};
 use blake2::{Blake2s256, Digest as _};
 use data_encoding::HEXLOWER;
 
@@ -45,16 +45,20 @@ pub(crate) struct Grant {
 
 /// A header whose value is a duration. Comparing the two tells an agent's successor from a replica.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Age {
+pub(crate) enum DurationHeader {
     /// In a registration: how long the agent has been running.
     Uptime,
     /// In an attempt: how long the forwarder has received nothing from its agent.
     Silence,
 }
 
-impl Age {
+impl DurationHeader {
     pub(crate) fn read(self, fields: &Fields) -> Option<Duration> {
-        str::from_utf8(fields.only(self.name())?).ok()?.parse().ok().map(Duration::from_millis)
+        str::from_utf8(fields.single_value(self.name())?)
+            .ok()?
+            .parse()
+            .ok()
+            .map(Duration::from_millis)
     }
 
     pub(crate) fn write(self, age: Duration, fields: &mut Fields) {
@@ -64,7 +68,7 @@ impl Age {
     const fn name(self) -> &'static str {
         match self {
             Self::Uptime => "x-pico-uptime",
-            Self::Silence => SILENCE,
+            Self::Silence => SILENCE_HEADER,
         }
     }
 }
@@ -80,7 +84,7 @@ impl Secret {
     }
 
     pub(crate) fn write(self, fields: &mut Fields) {
-        fields.push(RESUME.as_bytes(), HEXLOWER.encode(&self.0).as_bytes());
+        fields.push(RESUME_HEADER.as_bytes(), HEXLOWER.encode(&self.0).as_bytes());
     }
 
     pub(crate) fn digest(self) -> Digest {
@@ -108,10 +112,10 @@ impl Request {
             Self::New => OFFER.into(),
             Self::Resume(ticket, attempt) => ticket.format(attempt),
         };
-        fields.push(RESUME.as_bytes(), value.as_bytes());
+        fields.push(RESUME_HEADER.as_bytes(), value.as_bytes());
     }
 
-    pub(crate) const fn resumes(self) -> bool {
+    pub(crate) const fn is_resumption(self) -> bool {
         matches!(self, Self::Resume(..))
     }
 }
@@ -124,7 +128,7 @@ impl Grant {
 
     pub(crate) fn write(self, fields: &mut Fields) {
         let millis = self.timeout.as_millis().try_into().unwrap_or(u64::MAX);
-        fields.push(RESUME.as_bytes(), self.ticket.format(millis).as_bytes());
+        fields.push(RESUME_HEADER.as_bytes(), self.ticket.format(millis).as_bytes());
     }
 }
 
@@ -143,7 +147,7 @@ impl Ticket {
 }
 
 fn text(fields: &Fields) -> Option<&str> {
-    str::from_utf8(fields.only(RESUME)?).ok()
+    str::from_utf8(fields.single_value(RESUME_HEADER)?).ok()
 }
 
 fn decode(text: &str) -> Option<[u8; 16]> {

@@ -9,7 +9,7 @@ use core::time::Duration;
 pub(super) struct Liveness {
     role: Role,
     timeout: Duration,
-    pub(super) heard_at: Instant,
+    pub(super) last_received_at: Instant,
     /// When the forwarder sends its next ping, unless it is waiting for an answer.
     ping_at: Option<Instant>,
     /// When the current call counts as silent, unless it already does or has ended.
@@ -17,7 +17,7 @@ pub(super) struct Liveness {
     /// When the latest ping on the current call was sent, or is due if this end is the agent.
     pinged_at: Option<Instant>,
     /// The longest recent wait for an answer, and when it was last updated.
-    delay: (Duration, Instant),
+    peak_delay: (Duration, Instant),
     suspension: Option<Suspension>,
     /// Whether the forwarder is known to have the ticket.
     is_confirmed: bool,
@@ -36,11 +36,11 @@ impl Liveness {
         let mut this = Self {
             role,
             timeout,
-            heard_at: now,
+            last_received_at: now,
             ping_at: None,
             silent_at: None,
             pinged_at: None,
-            delay: (Duration::ZERO, now),
+            peak_delay: (Duration::ZERO, now),
             suspension: None,
             is_confirmed: false,
         };
@@ -53,25 +53,27 @@ impl Liveness {
         if let Some(at) = self.pinged_at {
             self.on_round_trip(now, now.since(at));
         }
-        (self.suspension, self.is_confirmed, self.heard_at) = (None, true, now);
+        (self.suspension, self.is_confirmed, self.last_received_at) = (None, true, now);
         let ping_at = now + IDLE_PING;
         (self.ping_at, self.pinged_at, self.silent_at) = match self.role {
             Role::Forwarder => (Some(ping_at), None, None),
-            Role::Agent => (None, Some(ping_at), Some(ping_at + PING_TIMEOUT + self.slack())),
+            Role::Agent => {
+                (None, Some(ping_at), Some(ping_at + PING_TIMEOUT + self.timeout_margin()))
+            }
         };
     }
 
     /// Tracks a decaying maximum. An average would be too low, because any record ends a wait.
     pub(super) fn on_round_trip(&mut self, now: Instant, sample: Duration) {
-        let (longest, at) = self.delay;
+        let (longest, at) = self.peak_delay;
         if sample >= longest || now.since(at) >= DELAY_HALF_LIFE {
-            self.delay = (sample.max(longest / 2).min(DELAY_MAX), now);
+            self.peak_delay = (sample.max(longest / 2).min(DELAY_MAX), now);
         }
     }
 
     /// Returns the time to add to each timeout on this path.
-    pub(super) fn slack(&self) -> Duration {
-        self.delay.0 * 2
+    pub(super) fn timeout_margin(&self) -> Duration {
+        self.peak_delay.0 * 2
     }
 
     /// Schedules the next ping earlier, because an application is probably waiting for data.
@@ -81,7 +83,7 @@ impl Liveness {
 
     /// Requires a prompt answer, because earlier delays may have belonged to another network.
     pub(super) fn probe(&mut self, now: Instant) {
-        (self.delay, self.pinged_at) = ((Duration::ZERO, now), None);
+        (self.peak_delay, self.pinged_at) = ((Duration::ZERO, now), None);
         self.silent_at = self.silent_at.map(|at| at.min(now + PING_TIMEOUT));
         self.ping_by(now);
     }
@@ -89,7 +91,7 @@ impl Liveness {
     /// Handles a new call. The connection stays suspended until a record arrives on that call.
     pub(super) fn on_attached(&mut self, now: Instant) {
         self.on_silent(now);
-        self.silent_at = Some(now + PING_TIMEOUT + self.slack());
+        self.silent_at = Some(now + PING_TIMEOUT + self.timeout_margin());
     }
 
     /// Handles the end of a call. If an attempt has replaced the call, the connection would have
@@ -104,7 +106,7 @@ impl Liveness {
         }
     }
 
-    pub(super) fn hurry(&mut self, now: Instant) {
+    pub(super) fn shorten_suspension(&mut self, now: Instant) {
         if let Some(suspension) = &mut self.suspension {
             suspension.expires_at = suspension.expires_at.min(now + RECONNECT_TIME);
         }
@@ -117,7 +119,8 @@ impl Liveness {
         }
         let pings = self.ping_at.take_if(|at| *at <= now).is_some();
         if pings {
-            (self.pinged_at, self.silent_at) = (Some(now), Some(now + PING_TIMEOUT + self.slack()));
+            (self.pinged_at, self.silent_at) =
+                (Some(now), Some(now + PING_TIMEOUT + self.timeout_margin()));
         }
         pings
     }

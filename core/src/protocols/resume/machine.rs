@@ -4,13 +4,13 @@ use super::liveness::Liveness;
 use super::receiver::Receiver;
 use super::record::{self, HEADER_BYTES, Item, Reader};
 use super::sender::Sender;
-use super::{Budget, ResumeReason, is_final};
+use super::{MemoryBudget, ResumeReason, is_final};
 use crate::basics::limits::Limits;
 use crate::basics::outbox::split_front;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use crate::protocols::tcp::flush_timeout;
 
 /// Carries the bytes of a local socket over a sequence of calls, exactly once and in order.
@@ -58,12 +58,12 @@ pub enum Action {
     /// This many more bytes may be passed to [`Machine::send`].
     Read(usize),
     /// The connection is over. This is the last action.
-    Closed(End),
+    Closed(CloseReason),
 }
 
 /// How a resumable connection has ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum CloseReason {
     /// Both directions have ended and are acknowledged. The owner must end its side of the call.
     Complete,
     /// The client (`Canceled`) or the service (`ServiceReset`) has reset the connection, a node or
@@ -80,22 +80,22 @@ struct Call {
     /// Encoded records that wait for credit.
     output: BytesMut,
     credit: usize,
-    owes_ping: bool,
+    is_ping_pending: bool,
     has_sent_pin: bool,
     /// Whether an attempt to replace the call has started.
-    is_challenged: bool,
+    has_resume_attempt: bool,
 }
 
 impl Machine {
     /// Creates an end on the connection's first call. It may be suspended for `timeout`.
-    pub fn new(now: Instant, role: Role, timeout: Duration, budget: &Budget) -> Self {
-        let mut receiver = Receiver::new(now, budget.share());
+    pub fn new(now: Instant, role: Role, timeout: Duration, budget: &MemoryBudget) -> Self {
+        let mut receiver = Receiver::new(now, budget.new_reservation());
         if role == Role::Forwarder {
-            receiver.schedule(now, true);
+            receiver.schedule_ack(now, true);
         }
         Self {
             role,
-            sender: Sender::new(budget.share()),
+            sender: Sender::new(budget.new_reservation()),
             receiver,
             liveness: Liveness::new(now, role, timeout),
             call: Some(Call::default()),
@@ -128,29 +128,29 @@ impl Machine {
 
     /// Continues on a new call. Nothing from an earlier call may be passed in afterward.
     pub fn attach(&mut self, now: Instant) {
-        self.challenge();
+        self.on_resume_attempt();
         self.detach(now, ResumeReason::Moved.to_wire());
         self.call = Some(Call::default());
-        self.receiver.schedule(now, true);
+        self.receiver.schedule_ack(now, true);
         self.liveness.on_attached(now);
     }
 
     /// Records the start of an attempt, for which the agent will reset the current call.
-    pub(crate) const fn challenge(&mut self) {
+    pub(crate) const fn on_resume_attempt(&mut self) {
         if let Some(call) = &mut self.call {
-            call.is_challenged = true;
+            call.has_resume_attempt = true;
         }
     }
 
     /// Handles the reset of the current call, which suspends or ends the connection.
     pub fn detach(&mut self, now: Instant, reason: Reason) {
-        let is_replaced = self.call.take().is_some_and(|it| it.is_challenged)
+        let is_replaced = self.call.take().is_some_and(|it| it.has_resume_attempt)
             && ResumeReason::Moved.matches(reason);
         self.flush_deadline = None;
         self.sender.restart();
         self.receiver.restart();
         if is_final(reason) {
-            self.close(End::Reset(reason));
+            self.close(CloseReason::Reset(reason));
         } else {
             self.liveness.on_lost(now, is_replaced);
         }
@@ -169,12 +169,12 @@ impl Machine {
             let (count, item) = call.reader.read(&bytes);
             self.liveness.on_received(now);
             if let Err(reason) = self.on_item(now, &item, split_front(&mut bytes, count)) {
-                self.close(End::Reset(reason));
+                self.close(CloseReason::Reset(reason));
             }
         }
         if end {
-            let early = End::Reset(Reason::ProtocolError);
-            self.close(if self.is_complete() { End::Complete } else { early });
+            let early = CloseReason::Reset(Reason::ProtocolError);
+            self.close(if self.is_complete() { CloseReason::Complete } else { early });
         }
     }
 
@@ -194,8 +194,8 @@ impl Machine {
     }
 
     /// Leaves a suspended connection only as much time as a live peer needs to reconnect.
-    pub(crate) fn hurry(&mut self, now: Instant) {
-        self.liveness.hurry(now);
+    pub(crate) fn shorten_suspension(&mut self, now: Instant) {
+        self.liveness.shorten_suspension(now);
     }
 
     /// Records how long the agent took to answer an opening handshake.
@@ -204,30 +204,30 @@ impl Machine {
     }
 
     /// Returns the time to add to a timeout, because of the delays that this end has seen.
-    pub(crate) fn slack(&self) -> Duration {
-        self.liveness.slack()
+    pub(crate) fn timeout_margin(&self) -> Duration {
+        self.liveness.timeout_margin()
     }
 
     /// Returns when the latest byte arrived from the peer.
-    pub(crate) const fn heard_at(&self) -> Instant {
-        self.liveness.heard_at
+    pub(crate) const fn last_received_at(&self) -> Instant {
+        self.liveness.last_received_at
     }
 
     /// Fires expired timers.
     pub fn tick(&mut self, now: Instant) {
         if let (true, Some(call)) = (self.liveness.tick(now), &mut self.call) {
-            call.owes_ping = true;
+            call.is_ping_pending = true;
         }
         if self.liveness.has_expired(now) {
             // The forwarder leaves after its last acknowledgment, which can get lost.
             let has_ended = self.sender.has_ended() && self.receiver.has_ended();
             self.close(if has_ended && self.role == Role::Agent {
-                End::Complete
+                CloseReason::Complete
             } else {
-                End::Expired
+                CloseReason::Expired
             });
         } else if self.flush_deadline.is_some_and(|at| at <= now) {
-            self.close(End::Reset(reset_reason(self.role == Role::Forwarder)));
+            self.close(CloseReason::Reset(reset_reason(self.role == Role::Forwarder)));
         }
     }
 
@@ -247,7 +247,7 @@ impl Machine {
             && self.call.as_ref().is_none_or(is_flushed)
         {
             self.is_closed = true;
-            return Some(Action::Closed(End::Complete));
+            return Some(Action::Closed(CloseReason::Complete));
         }
         let timeout = self.flush_timeout.filter(|_| self.sender.is_blocked());
         self.flush_deadline = timeout.map(|timeout| self.flush_deadline.unwrap_or(now + timeout));
@@ -277,8 +277,8 @@ impl Machine {
         self.liveness.needs_call()
     }
 
-    pub(crate) fn unacknowledged(&self) -> usize {
-        self.sender.unacknowledged()
+    pub(crate) fn unacknowledged_bytes(&self) -> usize {
+        self.sender.unacknowledged_bytes()
     }
 
     fn is_complete(&self) -> bool {
@@ -307,16 +307,16 @@ impl Machine {
                 }
             }
             Item::Header(record::CREDIT, count) => {
-                self.sender.on_credit(narrow(count.into()))?;
+                self.sender.on_credit(to_usize(count.into()))?;
                 self.liveness.on_data(now);
             }
             Item::Header(record::RELEASE, record::PIN) if self.role == Role::Forwarder => {
                 self.pin();
             }
             Item::Header(record::RELEASE, count) => {
-                self.receiver.on_release(narrow(count.into()))?;
+                self.receiver.on_release(to_usize(count.into()))?;
             }
-            Item::Header(record::PING, 0) => self.receiver.schedule(now, true),
+            Item::Header(record::PING, 0) => self.receiver.schedule_ack(now, true),
             Item::Header(..) => return Err(Reason::ProtocolError),
         }
         Ok(())
@@ -333,7 +333,7 @@ impl Machine {
             if self.receiver.ack_at().is_some_and(|at| at <= now || has_data || is_complete) {
                 self.receiver.write(now, out);
             }
-            if core::mem::take(&mut call.owes_ping) {
+            if core::mem::take(&mut call.is_ping_pending) {
                 record::put(out, record::PING, 0);
             }
             if self.is_pinned && self.role == Role::Agent && !call.has_sent_pin {
@@ -344,7 +344,7 @@ impl Machine {
                 self.sent_at = now;
                 self.sender.write(out, call.credit.saturating_sub(out.len() + HEADER_BYTES).max(1));
             } else if !out.is_empty() && now.since(self.sent_at) >= RELEASE_AFTER {
-                self.sender.release(out);
+                self.sender.release_credit(out);
             }
         }
         let bytes = split_front(out, call.credit);
@@ -352,7 +352,7 @@ impl Machine {
         Some(bytes).filter(|bytes| !bytes.is_empty())
     }
 
-    fn close(&mut self, end: End) {
+    fn close(&mut self, end: CloseReason) {
         if !core::mem::replace(&mut self.is_closed, true) {
             self.actions.push_back(Action::Closed(end));
         }

@@ -12,8 +12,8 @@ mod receiver;
 pub(crate) mod record;
 mod sender;
 
-pub use budget::Budget;
-pub use machine::{Action, End, Machine, Role};
+pub use budget::MemoryBudget;
+pub use machine::{Action, CloseReason, Machine, Role};
 pub use reason::ResumeReason;
 
 use crate::basics::reason::Reason;
@@ -25,24 +25,24 @@ use handshake::Request;
 /// The default for how long a connection may be suspended.
 pub const TIMEOUT: Duration = Duration::from_mins(5);
 
-/// The credit with which each direction starts. A buffer of this size needs no [`Budget`].
+/// The credit with which each direction starts. A buffer of this size needs no [`MemoryBudget`].
 pub const WINDOW_MIN_BYTES: usize = 64 * 1024;
 /// The largest size of a buffer, which sustains 100 Mbit/s at a round-trip time of 500 ms.
 const WINDOW_MAX_BYTES: usize = 8 * 1024 * 1024;
 
 /// The refusals after which no further attempt to resume is made.
-pub(crate) const REFUSALS: [Reason; 3] =
+pub(crate) const FINAL_REFUSALS: [Reason; 3] =
     [ResumeReason::Gone.to_wire(), Reason::Forbidden, Reason::Unauthenticated];
 
 /// Returns whether a request resumes a TCP connection.
 pub(crate) fn is_attempt(head: &RequestHead) -> bool {
-    TransportProtocol::of(head) == Some(TransportProtocol::Tcp)
-        && Request::read(&head.fields).is_some_and(Request::resumes)
+    TransportProtocol::from_request(head) == Some(TransportProtocol::Tcp)
+        && Request::read(&head.fields).is_some_and(Request::is_resumption)
 }
 
 /// Returns whether the reset of a call also ends its connection.
 pub(crate) fn is_final(reason: Reason) -> bool {
     matches!(reason, Reason::Canceled | Reason::ServiceReset | Reason::Closed)
         || ResumeReason::Idle.matches(reason)
-        || REFUSALS.contains(&reason)
+        || FINAL_REFUSALS.contains(&reason)
 }

@@ -1,7 +1,7 @@
 //! The inbound direction of a resumable connection: acknowledgments and the receive window.
 
 use super::WINDOW_MIN_BYTES;
-use super::budget::Share;
+use super::budget::MemoryReservation;
 use super::record::{self, ACK, CREDIT};
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -23,13 +23,13 @@ pub(super) struct Receiver {
     received: usize,
     written: usize,
     ack_at: Option<Instant>,
-    /// The start of the current [`PERIOD`], and the bytes written in it and in the one before.
+    /// The start of the current [`RATE_PERIOD`], and the bytes written in it and in the one before.
     rate: (Instant, usize, usize),
-    share: Share,
+    reservation: MemoryReservation,
 }
 
 impl Receiver {
-    pub(super) const fn new(now: Instant, share: Share) -> Self {
+    pub(super) const fn new(now: Instant, reservation: MemoryReservation) -> Self {
         Self {
             position: 0,
             has_ended: false,
@@ -39,14 +39,14 @@ impl Receiver {
             written: 0,
             ack_at: None,
             rate: (now, 0, 0),
-            share,
+            reservation,
         }
     }
 
     /// Withdraws the credit of a call that has ended.
     pub(super) fn restart(&mut self) {
         (self.credit, self.written) = (0, 0);
-        self.share.set(self.backlog);
+        self.reservation.set(self.backlog);
     }
 
     pub(super) fn on_data(&mut self, now: Instant, count: usize) -> Result<(), Reason> {
@@ -54,20 +54,20 @@ impl Receiver {
         self.credit = self.credit.checked_sub(count).ok_or(Reason::FlowControl)?;
         self.backlog += count;
         self.received += count;
-        self.schedule(now, self.received >= WINDOW_MIN_BYTES / 2);
+        self.schedule_ack(now, self.received >= WINDOW_MIN_BYTES / 2);
         Ok(())
     }
 
     pub(super) fn on_fin(&mut self, now: Instant) -> Result<(), Reason> {
         self.advance(1)?;
         self.has_ended = true;
-        self.schedule(now, true);
+        self.schedule_ack(now, true);
         Ok(())
     }
 
     pub(super) fn on_release(&mut self, count: usize) -> Result<(), Reason> {
         self.credit = self.credit.checked_sub(count).ok_or(Reason::FlowControl)?;
-        self.share.set(self.credit + self.backlog);
+        self.reservation.set(self.credit + self.backlog);
         Ok(())
     }
 
@@ -76,11 +76,11 @@ impl Receiver {
         self.written = self.written.saturating_add(count);
         let window = self.window(now);
         self.rate.1 = self.rate.1.saturating_add(count);
-        self.schedule(now, self.written >= window / 4 || self.credit < window / 2);
+        self.schedule_ack(now, self.written >= window / 4 || self.credit < window / 2);
     }
 
     /// Schedules an acknowledgment.
-    pub(super) fn schedule(&mut self, now: Instant, is_urgent: bool) {
+    pub(super) fn schedule_ack(&mut self, now: Instant, is_urgent: bool) {
         let at = if is_urgent { now } else { now + ACK_DELAY };
         self.ack_at = Some(self.ack_at.map_or(at, |earlier| earlier.min(at)));
     }
@@ -95,7 +95,7 @@ impl Receiver {
             record::put(out, CREDIT, record::value(more));
             self.credit += more;
         }
-        self.share.set(self.credit + self.backlog);
+        self.reservation.set(self.credit + self.backlog);
         (self.received, self.written, self.ack_at) = (0, 0, None);
     }
 
@@ -116,14 +116,18 @@ impl Receiver {
     /// quadruples with each round trip, which outpaces TCP's slow start.
     fn window(&mut self, now: Instant) -> usize {
         let age = now.since(self.rate.0);
-        if age >= PERIOD {
-            self.rate = (now, 0, if age < PERIOD * 4 { self.rate.1 } else { 0 });
+        if age >= RATE_PERIOD {
+            self.rate = (now, 0, if age < RATE_PERIOD * 4 { self.rate.1 } else { 0 });
         }
-        self.rate.1.max(self.rate.2).saturating_mul(4).clamp(WINDOW_MIN_BYTES, self.share.limit())
+        self.rate
+            .1
+            .max(self.rate.2)
+            .saturating_mul(4)
+            .clamp(WINDOW_MIN_BYTES, self.reservation.limit())
     }
 }
 
 /// How long an acknowledgment waits for data with which it can share a packet.
 const ACK_DELAY: Duration = Duration::from_millis(200);
 /// The period over which the rate of the local socket is measured.
-const PERIOD: Duration = Duration::from_millis(250);
+const RATE_PERIOD: Duration = Duration::from_millis(250);

@@ -1,6 +1,6 @@
 //! The records in which a call carries a resumable connection.
 
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use bytes::{BufMut as _, BytesMut};
 
 pub(super) const DATA: u8 = 0;
@@ -26,7 +26,7 @@ pub(super) fn put(out: &mut BytesMut, kind: u8, value: u32) {
 
 /// Converts a number of bytes to a record's value, modulo 2^32.
 pub(super) fn value(count: usize) -> u32 {
-    let [.., a, b, c, d] = wide(count).to_be_bytes();
+    let [.., a, b, c, d] = to_u64(count).to_be_bytes();
     u32::from_be_bytes([a, b, c, d])
 }
 
@@ -36,7 +36,7 @@ pub(crate) struct Reader {
     header: [u8; HEADER_BYTES],
     filled: usize,
     /// The number of payload bytes that the current DATA record still lacks.
-    payload: usize,
+    payload_remaining: usize,
     is_pinned: bool,
 }
 
@@ -53,7 +53,7 @@ pub(crate) struct Summary {
     /// The number of the connection's own bytes.
     pub(crate) payload: usize,
     /// The first of those bytes.
-    pub(crate) first: Option<u8>,
+    pub(crate) first_byte: Option<u8>,
     pub(crate) fin: bool,
     pub(crate) reset: bool,
     /// Whether the client or the service has sent or read anything.
@@ -63,9 +63,9 @@ pub(crate) struct Summary {
 impl Reader {
     /// Consumes the start of `bytes`, and returns its length and meaning.
     pub(super) fn read(&mut self, bytes: &[u8]) -> (usize, Item) {
-        if self.payload > 0 {
-            let count = self.payload.min(bytes.len());
-            self.payload -= count;
+        if self.payload_remaining > 0 {
+            let count = self.payload_remaining.min(bytes.len());
+            self.payload_remaining -= count;
             return (count, Item::Payload);
         }
         let count = bytes.len().min(HEADER_BYTES - self.filled);
@@ -76,7 +76,8 @@ impl Reader {
         }
         let [kind, value @ ..] = self.header;
         let value = u32::from_be_bytes(value);
-        (self.filled, self.payload) = (0, if kind == DATA { narrow(value.into()) } else { 0 });
+        (self.filled, self.payload_remaining) =
+            (0, if kind == DATA { to_usize(value.into()) } else { 0 });
         self.is_pinned |= (kind, value) == (RELEASE, PIN);
         (count, Item::Header(kind, value))
     }
@@ -95,7 +96,7 @@ impl Reader {
             match item {
                 Item::Payload => {
                     summary.payload += count;
-                    summary.first.get_or_insert(*first);
+                    summary.first_byte.get_or_insert(*first);
                 }
                 Item::Header(FIN, _) => summary.fin = true,
                 Item::Header(RESET, _) => summary.reset = true,

@@ -1,11 +1,11 @@
 //! The outbound direction of a resumable connection, with its replay buffer.
 
 use super::WINDOW_MIN_BYTES;
-use super::budget::Share;
+use super::budget::MemoryReservation;
 use super::record::{self, DATA, FIN, HEADER_BYTES, RELEASE, RESET};
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use bytes::{Buf as _, BytesMut};
 
 /// Keeps the local socket's bytes until the peer has acknowledged them.
@@ -15,19 +15,19 @@ pub(super) struct Sender {
     acknowledged: u32,
     in_flight: Outbox,
     unsent: Outbox,
-    fin: Signal,
-    reset: Signal,
+    fin: SignalState,
+    reset: SignalState,
     /// The number of bytes that the peer accepts, or `None` until it has stated its position on the
     /// current call.
     credit: Option<usize>,
     /// The number of bytes that the local socket may still supply.
     requested: usize,
-    share: Share,
+    reservation: MemoryReservation,
 }
 
 /// The state of a FIN or RESET.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Signal {
+enum SignalState {
     None,
     Queued,
     Sent,
@@ -35,16 +35,16 @@ enum Signal {
 }
 
 impl Sender {
-    pub(super) fn new(share: Share) -> Self {
+    pub(super) fn new(reservation: MemoryReservation) -> Self {
         Self {
             acknowledged: 0,
             in_flight: Outbox::new(),
             unsent: Outbox::new(),
-            fin: Signal::None,
-            reset: Signal::None,
+            fin: SignalState::None,
+            reset: SignalState::None,
             credit: Some(WINDOW_MIN_BYTES),
             requested: 0,
-            share,
+            reservation,
         }
     }
 
@@ -54,12 +54,12 @@ impl Sender {
             self.unsent.push(bytes);
         }
         if end {
-            (self.fin, self.requested) = (Signal::Queued, 0);
+            (self.fin, self.requested) = (SignalState::Queued, 0);
         }
     }
 
     pub(super) const fn reset(&mut self) {
-        self.reset = Signal::Queued;
+        self.reset = SignalState::Queued;
     }
 
     /// Stops sending until the first acknowledgment on a new call.
@@ -68,10 +68,10 @@ impl Sender {
     }
 
     pub(super) fn on_ack(&mut self, position: u32) -> Result<(), Reason> {
-        let count = narrow(position.wrapping_sub(self.acknowledged).into());
+        let count = to_usize(position.wrapping_sub(self.acknowledged).into());
         match count.saturating_sub(self.in_flight.len()) {
             0 => {}
-            1 if self.fin == Signal::Sent => self.fin = Signal::Acknowledged,
+            1 if self.fin == SignalState::Sent => self.fin = SignalState::Acknowledged,
             _ => return Err(Reason::ProtocolError),
         }
         self.in_flight.advance(count.min(self.in_flight.len()));
@@ -93,11 +93,11 @@ impl Sender {
     pub(super) fn request(&mut self) -> usize {
         let waiting = self.unsent.len() + self.requested;
         let capacity =
-            self.share.limit().saturating_sub(self.in_flight.len()).min(WINDOW_MIN_BYTES);
+            self.reservation.limit().saturating_sub(self.in_flight.len()).min(WINDOW_MIN_BYTES);
         let is_open = !self.has_ended() && !self.is_reset();
         let more = if is_open { capacity.saturating_sub(waiting) } else { 0 };
         self.requested += more;
-        self.share.set(self.in_flight.len() + waiting + more);
+        self.reservation.set(self.in_flight.len() + waiting + more);
         more
     }
 
@@ -114,17 +114,17 @@ impl Sender {
             if self.unsent.is_empty() {
                 self.unsent.clear();
             }
-        } else if self.fin == Signal::Queued {
-            self.fin = Signal::Sent;
+        } else if self.fin == SignalState::Queued {
+            self.fin = SignalState::Sent;
             record::put(out, FIN, 0);
         } else {
-            self.reset = Signal::Sent;
+            self.reset = SignalState::Sent;
             record::put(out, RESET, 0);
         }
     }
 
     /// Gives back the credit that an idle direction does not need, for the peer's other connections.
-    pub(super) fn release(&mut self, out: &mut BytesMut) {
+    pub(super) fn release_credit(&mut self, out: &mut BytesMut) {
         if let Some(credit) = self.credit.filter(|credit| *credit > WINDOW_MIN_BYTES)
             && self.unsent.is_empty()
         {
@@ -135,7 +135,7 @@ impl Sender {
 
     /// Returns whether [`write`](Self::write) has a record.
     pub(super) fn is_ready(&self) -> bool {
-        let has_signal = self.fin == Signal::Queued || self.reset == Signal::Queued;
+        let has_signal = self.fin == SignalState::Queued || self.reset == SignalState::Queued;
         self.credit.is_some_and(|it| if self.unsent.is_empty() { has_signal } else { it > 0 })
     }
 
@@ -154,20 +154,20 @@ impl Sender {
         self.in_flight.is_empty() && self.unsent.is_empty()
     }
 
-    pub(super) fn unacknowledged(&self) -> usize {
+    pub(super) fn unacknowledged_bytes(&self) -> usize {
         self.in_flight.len() + self.unsent.len()
     }
 
     pub(super) fn has_ended(&self) -> bool {
-        self.fin != Signal::None
+        self.fin != SignalState::None
     }
 
     pub(super) fn is_reset(&self) -> bool {
-        self.reset != Signal::None
+        self.reset != SignalState::None
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.fin == Signal::Acknowledged
+        self.fin == SignalState::Acknowledged
     }
 
     /// Queues everything that was lost with the previous call again.
@@ -175,8 +175,8 @@ impl Sender {
         self.in_flight.append(&mut self.unsent);
         self.unsent = core::mem::take(&mut self.in_flight);
         for signal in [&mut self.fin, &mut self.reset] {
-            if *signal == Signal::Sent {
-                *signal = Signal::Queued;
+            if *signal == SignalState::Sent {
+                *signal = SignalState::Queued;
             }
         }
     }

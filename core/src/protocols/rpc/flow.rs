@@ -13,15 +13,15 @@ impl<T: Copy> Machine<T> {
     /// high-latency link, so that the response does not stall waiting for credit. Applies only
     /// while the tunnel has used less than a quarter of its budget for window growth, so that
     /// silent streams cannot starve active ones.
-    pub(super) fn grant_ahead(&mut self, id: StreamId) {
+    pub(super) fn grow_window_early(&mut self, id: StreamId) {
         if self.is_high_latency() && self.has_grown_below(4) {
-            self.grow(id, self.ours.window);
-            self.grant(id);
+            self.grow_window(id, self.local_settings.initial_window);
+            self.grant_credit(id);
         }
     }
 
     /// Records that the consumer took `count` bytes, auto-tunes the window, and grants more credit.
-    pub(super) fn consumed(&mut self, id: StreamId, count: usize) {
+    pub(super) fn on_consumed(&mut self, id: StreamId, count: usize) {
         // On a high-latency link, measure the consumption rate after a quarter of a window instead
         // of a whole one, so that the window grows in time. In TCP slow start, the first window
         // takes many round trips and the next only a few, and packet loss delays credit by several
@@ -30,7 +30,7 @@ impl<T: Copy> Machine<T> {
         let Some(stream) = self.streams.get_mut(id) else { return };
         let size = stream.window.size();
         let enough = if early { size / 4 } else { size };
-        let sample = stream.window.consumed(count, enough, self.clock.now());
+        let sample = stream.window.on_consumed(count, enough, self.clock.now());
         if stream.abandoned && !stream.is_undelivered() {
             return self.end_abandoned(id);
         }
@@ -39,9 +39,9 @@ impl<T: Copy> Machine<T> {
         }
         let most = self.heartbeat.rtt.unwrap_or_default().saturating_mul(GROWTH_RTTS);
         if let Some((taken, _)) = sample.filter(|(_, span)| *span <= most) {
-            self.grow(id, taken);
+            self.grow_window(id, taken);
         }
-        self.grant(id);
+        self.grant_credit(id);
         if sample.is_some_and(|(_, span)| span > most) {
             self.remeasure_rtt();
         }
@@ -50,8 +50,8 @@ impl<T: Copy> Machine<T> {
     /// Grows a stream's receive window after `taken` bytes were consumed quickly. The window must
     /// grow faster than TCP's congestion window, or TCP would mistake the flow-control limit for
     /// the path's capacity and be slow to recover.
-    fn grow(&mut self, id: StreamId, taken: usize) {
-        let (spare_budget, plenty) = (self.spare_budget(), self.has_grown_below(2));
+    fn grow_window(&mut self, id: StreamId, taken: usize) {
+        let (spare_budget, plenty) = (self.remaining_window_budget(), self.has_grown_below(2));
         let Some(stream) = self.streams.get(id) else { return };
         let size = stream.window.size();
         let wanted = taken.min(size).saturating_mul(if plenty { 3 } else { 1 });
@@ -59,7 +59,7 @@ impl<T: Copy> Machine<T> {
         let more = self.cap_to_share(&stream.group, more);
         if let Some(stream) = self.streams.get_mut(id) {
             stream.window.grow(more);
-            self.grown += more;
+            self.window_growth += more;
         }
     }
 
@@ -67,20 +67,23 @@ impl<T: Copy> Machine<T> {
     /// spare (dynamic thresholds; Choudhury and Hahne, 1998). Windows never shrink, so the stalled
     /// streams of one group could otherwise keep the whole budget.
     fn cap_to_share(&self, group: &Group, more: usize) -> usize {
-        let spare = self.spare_budget();
+        let spare = self.remaining_window_budget();
         // Skip the scan if the limit would hold even if all growth so far were this group's.
-        if group.is_none() || more <= spare.saturating_sub(self.grown) / 2 {
+        if group.is_none() || more <= spare.saturating_sub(self.window_growth) / 2 {
             return more;
         }
         let members = self.streams.iter().filter(|(_, stream)| stream.group == *group);
-        let held = members.map(|(_, stream)| stream.window.size() - self.ours.window).sum();
+        let held = members
+            .map(|(_, stream)| stream.window.size() - self.local_settings.initial_window)
+            .sum();
         more.min(spare.saturating_sub(held) / 2)
     }
 
-    fn grant(&mut self, id: StreamId) {
-        if let Some(grant) = self.streams.get_mut(id).and_then(|stream| stream.window.grant()) {
-            self.sender.block(Kind::Credit, id, false, usize::MAX, |out| {
-                varint::put(out, varint::wide(grant));
+    fn grant_credit(&mut self, id: StreamId) {
+        if let Some(grant) = self.streams.get_mut(id).and_then(|stream| stream.window.take_credit())
+        {
+            self.sender.send_header_block(Kind::Credit, id, false, usize::MAX, |out| {
+                varint::put(out, varint::to_u64(grant));
             });
         }
     }
@@ -89,8 +92,10 @@ impl<T: Copy> Machine<T> {
     /// bytes in flight, so the RTT is higher than the last ping showed.
     fn remeasure_rtt(&mut self) {
         let now = self.clock.now();
-        if self.heartbeat.ping_sent_at.is_none() && now.since(self.measured) >= REMEASURE {
-            self.measured = now;
+        if self.heartbeat.ping_sent_at.is_none()
+            && now.since(self.rtt_measured_at) >= RTT_REMEASURE_INTERVAL
+        {
+            self.rtt_measured_at = now;
             self.ping();
         }
     }
@@ -103,14 +108,14 @@ impl<T: Copy> Machine<T> {
 
     /// Returns the total bytes by which the tunnel's receive windows may still grow beyond their
     /// initial sizes.
-    fn spare_budget(&self) -> usize {
-        self.limits.tunnel_bytes - initial_windows(&self.limits) - self.grown
+    fn remaining_window_budget(&self) -> usize {
+        self.limits.tunnel_bytes - initial_windows(&self.limits) - self.window_growth
     }
 
     /// Returns `true` if the tunnel's receive windows have grown by less than the fraction `1 /
     /// parts` of the total growth allowed.
     fn has_grown_below(&self, parts: usize) -> bool {
-        self.grown < (self.grown + self.spare_budget()) / parts
+        self.window_growth < (self.window_growth + self.remaining_window_budget()) / parts
     }
 }
 
@@ -126,4 +131,4 @@ const HIGH_LATENCY_RTT: Duration = Duration::from_millis(10);
 /// blocking after packet loss, and windows that have just grown.
 const GROWTH_RTTS: u32 = 4;
 /// The minimum interval between the RTT measurements that window auto-tuning triggers.
-const REMEASURE: Duration = Duration::from_millis(100);
+const RTT_REMEASURE_INTERVAL: Duration = Duration::from_millis(100);

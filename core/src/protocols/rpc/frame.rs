@@ -22,7 +22,7 @@ pub(super) enum Kind {
     Drain,
     DrainAck,
     /// Carries the number of nodes in the cluster. Older peers skip this frame.
-    Nodes,
+    ClusterSize,
     /// Carries the endpoint's public URLs. Older peers skip this frame.
     Urls,
     /// Carries the agent's renewed token. Older peers skip this frame.
@@ -86,7 +86,7 @@ impl Kind {
             Self::Pong => 0x09,
             Self::Drain => 0x0a,
             Self::DrainAck => 0x0b,
-            Self::Nodes => 0x81,
+            Self::ClusterSize => 0x81,
             Self::Urls => 0x82,
             Self::Token => 0x83,
             Self::Paused => 0x84,
@@ -111,7 +111,7 @@ impl Kind {
             0x09 => Self::Pong,
             0x0a => Self::Drain,
             0x0b => Self::DrainAck,
-            0x81 => Self::Nodes,
+            0x81 => Self::ClusterSize,
             0x82 => Self::Urls,
             0x83 => Self::Token,
             0x84 => Self::Paused,
@@ -124,17 +124,18 @@ impl Kind {
     }
 
     /// Returns `true` if frames of this type belong to a stream rather than to the connection.
-    const fn on_stream(self) -> bool {
-        self.may_end() || matches!(self, Self::Trailers | Self::End | Self::Reset | Self::Credit)
+    const fn is_stream_frame(self) -> bool {
+        self.allows_end_flag()
+            || matches!(self, Self::Trailers | Self::End | Self::Reset | Self::Credit)
     }
 
     /// Returns `true` if frames of this type may carry the end flag.
-    const fn may_end(self) -> bool {
+    const fn allows_end_flag(self) -> bool {
         matches!(self, Self::Request | Self::Response | Self::Data)
     }
 
     /// Returns the minimum and maximum payload length for this frame type.
-    const fn lengths(self, block_max: usize) -> (usize, usize) {
+    const fn length_range(self, block_max: usize) -> (usize, usize) {
         match self {
             Self::Hello => (0, HELLO_MAX),
             Self::Urls => (0, URLS_MAX),
@@ -148,7 +149,7 @@ impl Kind {
             Self::Skippable => (0, usize::MAX),
             Self::End | Self::Drain | Self::DrainAck => (0, 0),
             Self::Reset => (2, 1 + varint::SIZE_MAX),
-            Self::Credit | Self::Nodes => (1, varint::SIZE_MAX),
+            Self::Credit | Self::ClusterSize => (1, varint::SIZE_MAX),
             Self::Ping | Self::Pong => (TOKEN_SIZE, TOKEN_SIZE),
         }
     }
@@ -160,12 +161,12 @@ impl Header {
     pub(super) fn put(self, out: &mut BytesMut) {
         out.extend_from_slice(&[self.kind.code(), if self.end { FLAG_END } else { 0 }]);
         varint::put(out, self.stream.0);
-        varint::put(out, varint::wide(self.length));
+        varint::put(out, varint::to_u64(self.length));
     }
 
     /// Returns the encoded size of the frame header, in bytes.
-    pub(super) fn size(self) -> usize {
-        2 + varint::size(self.stream.0) + varint::size(varint::wide(self.length))
+    pub(super) fn encoded_len(self) -> usize {
+        2 + varint::encoded_len(self.stream.0) + varint::encoded_len(varint::to_u64(self.length))
     }
 
     /// Parses the frame header at the start of `bytes` and returns it with its size, or `None` if
@@ -176,17 +177,17 @@ impl Header {
         let Some((&code, rest)) = bytes.split_first() else { return Ok(None) };
         let kind = Kind::from_code(code)?;
         let Some((&flags, rest)) = rest.split_first() else { return Ok(None) };
-        let known = if kind.may_end() { FLAG_END } else { 0 };
+        let known = if kind.allows_end_flag() { FLAG_END } else { 0 };
         if kind != Kind::Skippable && flags & !known != 0 {
             return Err(Reason::BadFrame);
         }
         let Some((stream, stream_size)) = varint::read(rest)? else { return Ok(None) };
-        if kind != Kind::Skippable && kind.on_stream() != (stream != 0) {
+        if kind != Kind::Skippable && kind.is_stream_frame() != (stream != 0) {
             return Err(Reason::BadFrame);
         }
         let rest = rest.get(stream_size..).unwrap_or_default();
         let Some((length, length_size)) = varint::read(rest)? else { return Ok(None) };
-        let (min, max) = kind.lengths(block_max);
+        let (min, max) = kind.length_range(block_max);
         let fits = usize::try_from(length).ok().filter(|n| (min..=max).contains(n));
         let Some(length) = fits.filter(|_| length <= LENGTH_MAX) else {
             return Err(Reason::BadFrame);
@@ -204,10 +205,10 @@ pub(super) enum State {
     Header,
     /// Buffering a payload that is processed once it is complete.
     Payload(Header),
-    /// Reading the remaining `left` bytes of a DATA frame, which are forwarded as they arrive.
-    Data { stream: StreamId, left: usize, end: bool },
-    /// Discarding the remaining `left` bytes of an ignored frame.
-    Skip { left: usize },
+    /// Reading the remaining `remaining` bytes of a DATA frame, which are forwarded as they arrive.
+    Data { stream: StreamId, remaining: usize, end: bool },
+    /// Discarding the remaining `remaining` bytes of an ignored frame.
+    Skip { remaining: usize },
 }
 
 /// An incremental frame parser for WebSocket messages that may be split at any byte.
@@ -225,7 +226,7 @@ impl Reader {
     }
 
     /// Returns `true` at a frame boundary, the only place where a WebSocket message may end.
-    pub(super) fn between_frames(&self) -> bool {
+    pub(super) fn is_at_frame_boundary(&self) -> bool {
         matches!(self.state, State::Header) && self.partial.is_empty()
     }
 
@@ -236,16 +237,16 @@ impl Reader {
         }
     }
 
-    /// Sets the parser to discard the next `left` bytes.
-    pub(super) fn skip(&mut self, left: usize) {
-        self.state = if left == 0 { State::Header } else { State::Skip { left } };
+    /// Sets the parser to discard the next `remaining` bytes.
+    pub(super) fn skip(&mut self, remaining: usize) {
+        self.state = if remaining == 0 { State::Header } else { State::Skip { remaining } };
     }
 
     /// Returns the next frame header once it is complete, together with the number of header bytes
     /// that the caller must still remove from the front of `input`. That number is 0 if the header
     /// was reassembled from several reads.
     #[inline]
-    pub(super) fn header(
+    pub(super) fn read_header(
         &mut self,
         input: &mut BytesMut,
     ) -> Result<Option<(Header, usize)>, Reason> {
@@ -254,11 +255,11 @@ impl Reader {
         {
             return Ok(Some(found));
         }
-        self.gather_header(input)
+        self.buffer_header(input)
     }
 
     #[cold]
-    fn gather_header(&mut self, input: &mut BytesMut) -> Result<Option<(Header, usize)>, Reason> {
+    fn buffer_header(&mut self, input: &mut BytesMut) -> Result<Option<(Header, usize)>, Reason> {
         while !input.is_empty() {
             self.buffer(input, 1);
             if let Some((header, _)) = Header::read(&self.partial, self.block_max)? {
@@ -278,7 +279,7 @@ impl Reader {
 
     /// Buffers the available part of a `length`-byte payload, and returns the payload once
     /// complete.
-    pub(super) fn payload(&mut self, input: &mut BytesMut, length: usize) -> Option<BytesMut> {
+    pub(super) fn read_payload(&mut self, input: &mut BytesMut, length: usize) -> Option<BytesMut> {
         self.buffer(input, length - self.partial.len());
         if self.partial.len() < length {
             return None;

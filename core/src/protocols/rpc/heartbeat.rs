@@ -19,7 +19,7 @@ pub(super) struct Heartbeat {
     /// When to send the next ping.
     pub(super) next_ping: Instant,
     /// The number of pings sent (wrapping), which is also the payload of the latest ping.
-    pub(super) pings: u32,
+    pub(super) ping_count: u32,
     /// The latest round-trip time, once a pong has arrived.
     pub(super) rtt: Option<Duration>,
     /// The minimum round-trip time measured so far.
@@ -27,7 +27,7 @@ pub(super) struct Heartbeat {
     /// When the outstanding ping was sent, or `None` if no ping is outstanding.
     pub(super) ping_sent_at: Option<Instant>,
     /// The number of heartbeats since a call was last active.
-    pub(super) idle: u8,
+    pub(super) idle_heartbeats: u8,
     /// Whether the tunnel timed out, and stays open only for its TCP connections and WebSockets.
     pub(super) retired: bool,
     /// How many more pongs must arrive to show that the peer has received the last bytes of the
@@ -39,7 +39,7 @@ impl<T: Copy> Machine<T> {
     /// Returns `true` if no call has been active since the last heartbeat. An idle tunnel frees its
     /// queues.
     pub(crate) const fn is_idle(&self) -> bool {
-        self.heartbeat.idle > 0
+        self.heartbeat.idle_heartbeats > 0
     }
 
     /// Returns the minimum RTT so far, which approximates the path's RTT without queueing delay.
@@ -64,7 +64,7 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` if both sides use the default heartbeat interval.
     pub(crate) const fn has_default_heartbeat(&self) -> bool {
-        self.ours.default_heartbeat && self.theirs.default_heartbeat
+        self.local_settings.default_heartbeat && self.peer_settings.default_heartbeat
     }
 
     /// Returns `true` if the tunnel carries an established TCP connection or an upgraded call,
@@ -79,12 +79,14 @@ impl<T: Copy> Machine<T> {
     }
 
     /// Returns `true` if the tunnel is retired, and has had no call for a whole heartbeat interval.
-    pub(crate) const fn is_spent(&self) -> bool {
-        self.heartbeat.retired && self.heartbeat.idle > 1 && self.heartbeat.pongs_needed == 0
+    pub(crate) const fn is_retired_and_idle(&self) -> bool {
+        self.heartbeat.retired
+            && self.heartbeat.idle_heartbeats > 1
+            && self.heartbeat.pongs_needed == 0
     }
 
     /// Returns `true` if a tick at `now` would close the tunnel because the peer is silent.
-    pub(crate) fn times_out(&self, now: Instant) -> bool {
+    pub(crate) fn has_timed_out(&self, now: Instant) -> bool {
         let Heartbeat { expires_at, next_ping, extended, .. } = self.heartbeat;
         let is_late = now.since(next_ping.min(expires_at)) > self.limits.heartbeat / 4;
         self.state == ConnectionState::Open && now >= expires_at && (extended || !is_late)
@@ -134,16 +136,20 @@ impl<T: Copy> Machine<T> {
     }
 
     pub(super) fn ping(&mut self) {
-        self.heartbeat.pings = self.heartbeat.pings.wrapping_add(1);
+        self.heartbeat.ping_count = self.heartbeat.ping_count.wrapping_add(1);
         self.heartbeat.ping_sent_at = Some(self.clock.now());
-        self.sender.frame(Kind::Ping, StreamId(0), &u64::from(self.heartbeat.pings).to_be_bytes());
+        self.sender.send_frame(
+            Kind::Ping,
+            StreamId(0),
+            &u64::from(self.heartbeat.ping_count).to_be_bytes(),
+        );
     }
 
     /// On a tunnel without calls, counts one more idle heartbeat interval and frees the stream map
     /// and the read buffer.
     fn count_idle(&mut self) {
         if self.streams.is_empty() {
-            self.heartbeat.idle = self.heartbeat.idle.saturating_add(1);
+            self.heartbeat.idle_heartbeats = self.heartbeat.idle_heartbeats.saturating_add(1);
             self.streams = StreamMap::default();
             self.reader.shrink();
         }
@@ -160,14 +166,14 @@ impl<T: Copy> Machine<T> {
     fn is_dormant(&self) -> bool {
         let prompt = self.heartbeat.rtt.is_some_and(|rtt| rtt <= self.limits.heartbeat / 20);
         let usual = self.has_default_heartbeat();
-        self.heartbeat.idle > DORMANT_AFTER
+        self.heartbeat.idle_heartbeats > DORMANT_AFTER
             && usual
             && prompt
             && self.heartbeat.ping_sent_at.is_none()
     }
 
     const fn is_dialer(&self) -> bool {
-        self.local.next % 2 == 1
+        self.local_calls.next_stream_id % 2 == 1
     }
 }
 

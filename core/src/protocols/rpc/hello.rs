@@ -24,16 +24,16 @@ const BLOCK_SLACK: usize = 4096;
 /// headers that proxy hops add.
 const FIELDS_SLACK: usize = 16;
 
-const VERSION: u64 = 1;
-const STREAMS: u64 = 2;
-const WINDOW: u64 = 3;
-const BLOCK: u64 = 4;
-const FIELDS: u64 = 5;
-const HEARTBEAT: u64 = 6;
-const ID: u64 = 7;
-const SOFTWARE: u64 = 8;
-const KNOWN_MAX: u64 = SOFTWARE;
-const FEATURES: u64 = 9;
+const SETTING_VERSION: u64 = 1;
+const SETTING_MAX_STREAMS: u64 = 2;
+const SETTING_WINDOW: u64 = 3;
+const SETTING_MAX_HEADER_BLOCK: u64 = 4;
+const SETTING_MAX_HEADERS: u64 = 5;
+const SETTING_HEARTBEAT: u64 = 6;
+const SETTING_ID: u64 = 7;
+const SETTING_SOFTWARE: u64 = 8;
+const KNOWN_MAX: u64 = SETTING_SOFTWARE;
+const SETTING_FEATURES: u64 = 9;
 
 /// The default heartbeat interval, in milliseconds.
 const DEFAULT_HEARTBEAT: u16 = 10_000;
@@ -45,13 +45,13 @@ const UPGRADE_BODY: &str = "upgrade-body";
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Settings {
     /// The maximum number of concurrent calls that the peer may open.
-    pub(super) streams: usize,
+    pub(super) max_streams: usize,
     /// The initial receive window of each stream, in bytes.
-    pub(super) window: usize,
+    pub(super) initial_window: usize,
     /// The maximum size of a header block, in bytes.
-    pub(super) block: usize,
+    pub(super) max_header_block_bytes: usize,
     /// The maximum number of headers in a header block.
-    pub(super) fields: usize,
+    pub(super) max_headers: usize,
     /// Whether this side accepts upgrade requests that have a body.
     pub(super) upgrade_body: bool,
     /// Whether this side uses the default heartbeat interval. Pings are never delayed under a
@@ -61,12 +61,12 @@ pub(super) struct Settings {
 
 impl Settings {
     /// Returns the settings that the local side announces to the peer.
-    pub(super) fn ours(limits: &Limits) -> Self {
+    pub(super) fn local(limits: &Limits) -> Self {
         Self {
-            streams: limits.streams,
-            window: limits.window_bytes,
-            block: limits.head_bytes.saturating_add(BLOCK_SLACK),
-            fields: limits.head_fields.saturating_add(FIELDS_SLACK),
+            max_streams: limits.streams,
+            initial_window: limits.window_bytes,
+            max_header_block_bytes: limits.head_bytes.saturating_add(BLOCK_SLACK),
+            max_headers: limits.head_fields.saturating_add(FIELDS_SLACK),
             upgrade_body: true,
             default_heartbeat: limits.heartbeat.as_millis() == u128::from(DEFAULT_HEARTBEAT),
         }
@@ -77,10 +77,10 @@ impl Settings {
 impl Default for Settings {
     fn default() -> Self {
         Self {
-            streams: 100,
-            window: 64 * 1024,
-            block: 68 * 1024,
-            fields: 116,
+            max_streams: 100,
+            initial_window: 64 * 1024,
+            max_header_block_bytes: 68 * 1024,
+            max_headers: 116,
             upgrade_body: false,
             default_heartbeat: false,
         }
@@ -89,18 +89,18 @@ impl Default for Settings {
 
 /// Encodes the payload of the local HELLO frame.
 pub(super) fn encode(me: &Identity, limits: &Limits) -> BytesMut {
-    let settings = Settings::ours(limits);
+    let settings = Settings::local(limits);
     let heartbeat = u64::try_from(limits.heartbeat.as_millis()).unwrap_or(u64::MAX);
     let mut out = BytesMut::new();
-    put(&mut out, VERSION, &[VERSIONS.0, VERSIONS.1]);
-    put(&mut out, STREAMS, &[varint::wide(settings.streams)]);
-    put(&mut out, WINDOW, &[varint::wide(settings.window)]);
-    put(&mut out, BLOCK, &[varint::wide(settings.block)]);
-    put(&mut out, FIELDS, &[varint::wide(settings.fields)]);
-    put(&mut out, HEARTBEAT, &[heartbeat.min(varint::END - 1)]);
-    put_name(&mut out, ID, &me.id);
-    put_name(&mut out, SOFTWARE, &me.agent);
-    put_value(&mut out, FEATURES, UPGRADE_BODY.as_bytes());
+    put(&mut out, SETTING_VERSION, &[VERSIONS.0, VERSIONS.1]);
+    put(&mut out, SETTING_MAX_STREAMS, &[varint::to_u64(settings.max_streams)]);
+    put(&mut out, SETTING_WINDOW, &[varint::to_u64(settings.initial_window)]);
+    put(&mut out, SETTING_MAX_HEADER_BLOCK, &[varint::to_u64(settings.max_header_block_bytes)]);
+    put(&mut out, SETTING_MAX_HEADERS, &[varint::to_u64(settings.max_headers)]);
+    put(&mut out, SETTING_HEARTBEAT, &[heartbeat.min(varint::VALUE_LIMIT - 1)]);
+    put_name(&mut out, SETTING_ID, &me.id);
+    put_name(&mut out, SETTING_SOFTWARE, &me.agent);
+    put_value(&mut out, SETTING_FEATURES, UPGRADE_BODY.as_bytes());
     out
 }
 
@@ -112,13 +112,13 @@ pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Settings), Reason> {
     let mut versions = None;
     let mut seen = 0_u64;
     while !cursor.is_empty() {
-        let key = cursor.number()?;
+        let key = cursor.read_varint()?;
         let value = cursor.text()?;
-        if key == FEATURES {
+        if key == SETTING_FEATURES {
             let mut names = value.split(|b| *b == b',');
             settings.upgrade_body |= names.any(|name| name == UPGRADE_BODY.as_bytes());
         }
-        if !(VERSION..=KNOWN_MAX).contains(&key) {
+        if !(SETTING_VERSION..=KNOWN_MAX).contains(&key) {
             continue;
         }
         if seen & (1 << key) != 0 {
@@ -126,20 +126,20 @@ pub(super) fn decode(payload: &[u8]) -> Result<(Identity, Settings), Reason> {
         }
         seen |= 1 << key;
         match key {
-            VERSION => versions = Some(range(value)?),
-            STREAMS => settings.streams = number(value)?,
-            WINDOW => settings.window = number(value)?,
-            BLOCK => settings.block = number(value)?,
-            FIELDS => settings.fields = number(value)?,
-            HEARTBEAT => {
-                settings.default_heartbeat = number(value)? == usize::from(DEFAULT_HEARTBEAT);
+            SETTING_VERSION => versions = Some(parse_range(value)?),
+            SETTING_MAX_STREAMS => settings.max_streams = parse_number(value)?,
+            SETTING_WINDOW => settings.initial_window = parse_number(value)?,
+            SETTING_MAX_HEADER_BLOCK => settings.max_header_block_bytes = parse_number(value)?,
+            SETTING_MAX_HEADERS => settings.max_headers = parse_number(value)?,
+            SETTING_HEARTBEAT => {
+                settings.default_heartbeat = parse_number(value)? == usize::from(DEFAULT_HEARTBEAT);
             }
-            ID => identity.id = name(value)?,
-            SOFTWARE => identity.agent = name(value)?,
+            SETTING_ID => identity.id = name(value)?,
+            SETTING_SOFTWARE => identity.agent = name(value)?,
             _ => return Err(Reason::BadFrame),
         }
     }
-    if varint::wide(settings.window) > CREDIT_MAX {
+    if varint::to_u64(settings.initial_window) > CREDIT_MAX {
         return Err(Reason::BadFrame);
     }
     let (min, max) = versions.ok_or(Reason::BadFrame)?;
@@ -159,7 +159,7 @@ fn put(out: &mut BytesMut, key: u64, numbers: &[u64]) {
 
 fn put_value(out: &mut BytesMut, key: u64, value: &[u8]) {
     varint::put(out, key);
-    varint::put_text(out, value);
+    varint::put_length_prefixed(out, value);
 }
 
 /// Appends a display name, truncated to the length limit and stripped of control characters.
@@ -169,15 +169,15 @@ fn put_name(out: &mut BytesMut, key: u64, name: &str) {
     put_value(out, key, clean.as_bytes());
 }
 
-fn range(value: &[u8]) -> Result<(u64, u64), Reason> {
+fn parse_range(value: &[u8]) -> Result<(u64, u64), Reason> {
     let mut cursor = Cursor::new(value);
-    let (min, max) = (cursor.number()?, cursor.number()?);
+    let (min, max) = (cursor.read_varint()?, cursor.read_varint()?);
     cursor.finish()?;
     if min <= max { Ok((min, max)) } else { Err(Reason::BadFrame) }
 }
 
-fn number(value: &[u8]) -> Result<usize, Reason> {
-    varint::read_whole(value).map(varint::narrow)
+fn parse_number(value: &[u8]) -> Result<usize, Reason> {
+    varint::read_whole(value).map(varint::to_usize)
 }
 
 fn name(value: &[u8]) -> Result<String, Reason> {

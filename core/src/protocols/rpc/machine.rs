@@ -5,8 +5,8 @@ use super::frame::{Kind, Reader, URLS_MAX};
 use super::heartbeat::Heartbeat;
 use super::hello::{self, Settings};
 use super::send::Sender;
-use super::stream::{Stage, Stream, Tail, Window};
-use super::{Action, Identity, Input, Reset, Role, StreamEvent, block};
+use super::stream::{PendingEnd, ReceiveWindow, Stage, Stream};
+use super::{Action, Identity, Input, Reset, Role, StreamEvent, header_block};
 use crate::basics::id::StreamId;
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
@@ -36,30 +36,30 @@ pub struct Machine<T> {
     pub(super) streams: StreamMap<Box<Stream<T>>>,
     pub(super) actions: VecDeque<Action<T>>,
     /// The settings that the local side announced in its HELLO frame.
-    pub(super) ours: Settings,
+    pub(super) local_settings: Settings,
     /// The settings that the peer announced in its HELLO frame.
-    pub(super) theirs: Settings,
-    pub(super) local: Calls,
-    pub(super) remote: Calls,
+    pub(super) peer_settings: Settings,
+    pub(super) local_calls: CallCounters,
+    pub(super) remote_calls: CallCounters,
     pub(super) heartbeat: Heartbeat,
-    pub(super) our_drain: Drain,
-    pub(super) peer_drains: bool,
+    pub(super) local_drain: Drain,
+    pub(super) is_peer_draining: bool,
     /// The content of the peer's last HEALTH frame, or `true` if it has sent none.
     pub(super) peer_healthy: bool,
     /// The peer's last ACCESS frame, until it is taken.
-    pub(super) access: Option<Box<AccessReport>>,
+    pub(super) access_report: Option<Box<AccessReport>>,
     /// The total bytes by which the open streams' receive windows exceed their initial size.
-    pub(super) grown: usize,
+    pub(super) window_growth: usize,
     /// When window auto-tuning last triggered an RTT measurement.
-    pub(super) measured: Instant,
+    pub(super) rtt_measured_at: Instant,
 }
 
 /// The state of the connection.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum ConnectionState {
-    /// Waiting for the peer's HELLO, which must arrive before `until`.
-    Hello {
-        until: Instant,
+    /// Waiting for the peer's HELLO, which must arrive before `deadline`.
+    AwaitingHello {
+        deadline: Instant,
     },
     Open,
     Closed,
@@ -67,10 +67,10 @@ pub(super) enum ConnectionState {
 
 /// The counters for the calls that one side has opened.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Calls {
+pub(super) struct CallCounters {
     /// The next stream ID that this side may use. The local side uses exactly this ID, and the peer
     /// may use any higher one too.
-    pub(super) next: u64,
+    pub(super) next_stream_id: u64,
     /// The number of active calls.
     pub(super) open: usize,
 }
@@ -78,8 +78,8 @@ pub(super) struct Calls {
 /// The progress of a drain that the local side started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Drain {
-    No,
-    Asked,
+    NotStarted,
+    Requested,
     /// The peer has acknowledged the drain and opens no more calls.
     Acknowledged,
     Done,
@@ -93,82 +93,84 @@ impl<T: Copy> Machine<T> {
     /// Panics if [`Limits::heartbeat`] is zero, if [`Limits::window_bytes_max`] exceeds 2 GiB, or
     /// if [`Limits::tunnel_bytes`] is less than `2 * streams * window_bytes`.
     pub fn new(now: Instant, role: Role, me: &Identity, limits: Arc<Limits>) -> Self {
-        let ours = Settings::ours(&limits);
+        let local_settings = Settings::local(&limits);
         assert!(
             initial_windows(&limits) <= limits.tunnel_bytes,
             "the initial windows of both sides' calls must fit in tunnel_bytes"
         );
         assert!(
-            varint::wide(limits.window_bytes_max) <= hello::CREDIT_MAX,
+            varint::to_u64(limits.window_bytes_max) <= hello::CREDIT_MAX,
             "window_bytes_max must not exceed 2^31"
         );
         assert!(!limits.heartbeat.is_zero(), "the heartbeat interval must not be zero");
         let mut sender = Sender::new(Arc::clone(&limits));
-        sender.frame(Kind::Hello, StreamId(0), &hello::encode(me, &limits));
+        sender.send_frame(Kind::Hello, StreamId(0), &hello::encode(me, &limits));
         let (local, remote) = match role {
             Role::Dialer => (1, 2),
             Role::Acceptor => (2, 1),
         };
         Self {
             clock: Monotonic::starting_at(now),
-            state: ConnectionState::Hello { until: now + limits.handshake_timeout },
-            reader: Reader::new(ours.block),
+            state: ConnectionState::AwaitingHello { deadline: now + limits.handshake_timeout },
+            reader: Reader::new(local_settings.max_header_block_bytes),
             sender,
             streams: StreamMap::default(),
             actions: VecDeque::new(),
-            ours,
-            theirs: Settings::default(),
-            local: Calls { next: local, open: 0 },
-            remote: Calls { next: remote, open: 0 },
+            local_settings,
+            peer_settings: Settings::default(),
+            local_calls: CallCounters { next_stream_id: local, open: 0 },
+            remote_calls: CallCounters { next_stream_id: remote, open: 0 },
             heartbeat: Heartbeat {
                 expires_at: now + limits.heartbeat.saturating_mul(2),
                 next_ping: now,
-                idle: 1,
+                idle_heartbeats: 1,
                 ..Heartbeat::default()
             },
-            our_drain: Drain::No,
-            peer_drains: false,
+            local_drain: Drain::NotStarted,
+            is_peer_draining: false,
             peer_healthy: true,
-            access: None,
-            grown: 0,
-            measured: now,
+            access_report: None,
+            window_growth: 0,
+            rtt_measured_at: now,
             limits,
         }
     }
 
     /// Returns the stream ID that the next locally opened call must use.
     pub fn next_stream(&self) -> StreamId {
-        StreamId(self.local.next)
+        StreamId(self.local_calls.next_stream_id)
     }
 
     /// Returns the number of calls that the peer has opened, derived from its stream IDs.
     pub(crate) const fn calls_accepted(&self) -> u64 {
-        self.remote.next.saturating_sub(1) / 2
+        self.remote_calls.next_stream_id.saturating_sub(1) / 2
     }
 
     /// Returns `true` if a call can be opened now: the peer's HELLO has arrived, the peer is not
     /// draining, and the limit on concurrent calls is not reached.
     pub fn may_open(&self) -> bool {
-        self.state == ConnectionState::Open && !self.peer_drains && !self.is_busy()
+        self.state == ConnectionState::Open && !self.is_peer_draining && !self.is_busy()
     }
 
     /// Returns `true` if a new call must wait for the peer's HELLO or for another call to finish.
     pub fn is_busy(&self) -> bool {
         match self.state {
-            ConnectionState::Hello { .. } => true,
-            ConnectionState::Open => !self.peer_drains && self.local.open >= self.max_calls(),
+            ConnectionState::AwaitingHello { .. } => true,
+            ConnectionState::Open => {
+                !self.is_peer_draining && self.local_calls.open >= self.max_calls()
+            }
             ConnectionState::Closed => false,
         }
     }
 
     /// Returns the maximum number of concurrent locally opened calls.
     pub(crate) fn max_calls(&self) -> usize {
-        self.theirs.streams.min(self.limits.streams)
+        self.peer_settings.max_streams.min(self.limits.streams)
     }
 
     /// Returns `true` if the peer accepts upgrade requests that have a body.
     pub const fn takes_upgrade_body(&self) -> bool {
-        self.theirs.upgrade_body
+        self.peer_settings.upgrade_body
     }
 
     /// Returns the number of active calls opened by either side.
@@ -178,7 +180,7 @@ impl<T: Copy> Machine<T> {
 
     /// Returns the number of active locally opened calls.
     pub const fn opened(&self) -> usize {
-        self.local.open
+        self.local_calls.open
     }
 
     /// Returns `true` if frames are ready to be sent as a WebSocket message.
@@ -188,7 +190,7 @@ impl<T: Copy> Machine<T> {
 
     /// Returns the total size in bytes of the messages that are ready to be sent.
     pub fn pending(&self) -> usize {
-        self.sender.pending()
+        self.sender.pending_bytes()
     }
 
     /// Returns `true` if several streams have queued data.
@@ -231,14 +233,22 @@ impl<T: Copy> Machine<T> {
     fn open(&mut self, id: StreamId, tag: T, head: &RequestHead, end: bool) {
         assert_eq!(id, self.next_stream(), "calls must be opened in stream ID order");
         let may_open = self.may_open();
-        self.local.next += 2;
-        let fits = head.fields.len() <= self.theirs.fields;
-        let put = |out: &mut _| block::put_request(out, head);
-        let refusal = if self.peer_drains || self.heartbeat.retired {
+        self.local_calls.next_stream_id += 2;
+        let fits = head.fields.len() <= self.peer_settings.max_headers;
+        let put = |out: &mut _| header_block::put_request(out, head);
+        let refusal = if self.is_peer_draining || self.heartbeat.retired {
             Some(Reason::Draining)
         } else if !may_open {
             Some(Reason::StreamLimit)
-        } else if fits && self.sender.block(Kind::Request, id, end, self.theirs.block, put) {
+        } else if fits
+            && self.sender.send_header_block(
+                Kind::Request,
+                id,
+                end,
+                self.peer_settings.max_header_block_bytes,
+                put,
+            )
+        {
             None
         } else {
             Some(Reason::HeadTooLarge)
@@ -248,11 +258,11 @@ impl<T: Copy> Machine<T> {
             self.actions.push_back(Action::Said { stream: id, tag: Some(tag), word: event });
             return;
         }
-        self.local.open += 1;
+        self.local_calls.open += 1;
         let outbound = if end { Stage::Ended } else { Stage::Body };
-        self.insert(id, Some(tag), Stage::Head, outbound, TransportProtocol::of(head));
+        self.insert(id, Some(tag), Stage::Head, outbound, TransportProtocol::from_request(head));
         if end {
-            self.grant_ahead(id);
+            self.grow_window_early(id);
         }
     }
 
@@ -270,11 +280,11 @@ impl<T: Copy> Machine<T> {
             group: None,
             inbound,
             outbound,
-            window: Window::new(self.ours.window),
+            window: ReceiveWindow::new(self.local_settings.initial_window),
             credit: 0,
-            withheld: varint::wide(self.theirs.window),
+            withheld_credit: varint::to_u64(self.peer_settings.initial_window),
             queue: Outbox::new(),
-            tail: Tail::None,
+            pending_end: PendingEnd::None,
             message: self.sender.message(),
             interim_responses: 0,
             pending_reset: None,
@@ -285,7 +295,7 @@ impl<T: Copy> Machine<T> {
             self.actions.push_back(credit);
         }
         self.streams.insert(id, stream);
-        self.heartbeat.idle = 0;
+        self.heartbeat.idle_heartbeats = 0;
     }
 
     /// Emits a `Credit` event for a stream's newly available send credit, unless the local side has
@@ -300,12 +310,12 @@ impl<T: Copy> Machine<T> {
     /// up.
     pub(crate) fn set_write_capacity(&mut self, capacity: usize) {
         self.sender.set_write_capacity(capacity);
-        while let Some(id) = self.sender.next_turn() {
+        while let Some(id) = self.sender.next_ready_stream() {
             let stream = self.streams.get_mut(id).expect("removed streams leave the send queue");
-            self.sender.turn(id, stream);
+            self.sender.send_chunk(id, stream);
             if let Some(reset) = stream.pending_reset
                 && !stream.has_queued_data()
-                && !stream.is_over()
+                && !stream.has_ended_both_ways()
             {
                 self.send_reset(id, reset);
                 self.remove(id);
@@ -318,30 +328,30 @@ impl<T: Copy> Machine<T> {
 
     /// Returns `true` if the local side has sent DRAIN.
     pub(crate) fn is_draining(&self) -> bool {
-        self.our_drain != Drain::No
+        self.local_drain != Drain::NotStarted
     }
 
     pub(super) fn drain(&mut self) {
-        if self.our_drain == Drain::No {
-            self.our_drain = Drain::Asked;
-            self.sender.frame(Kind::Drain, StreamId(0), &[]);
+        if self.local_drain == Drain::NotStarted {
+            self.local_drain = Drain::Requested;
+            self.sender.send_frame(Kind::Drain, StreamId(0), &[]);
         }
     }
 
-    fn send_nodes(&mut self, count: usize) {
+    fn send_cluster_size(&mut self, count: usize) {
         let mut payload = BytesMut::new();
-        varint::put(&mut payload, varint::wide(count));
-        self.sender.frame(Kind::Nodes, StreamId(0), &payload);
+        varint::put(&mut payload, varint::to_u64(count));
+        self.sender.send_frame(Kind::ClusterSize, StreamId(0), &payload);
     }
 
     fn send_urls(&mut self, urls: &[String]) {
         let mut payload = BytesMut::new();
         for url in urls {
             if payload.len() + varint::SIZE_MAX + url.len() <= URLS_MAX {
-                varint::put_text(&mut payload, url.as_bytes());
+                varint::put_length_prefixed(&mut payload, url.as_bytes());
             }
         }
-        self.sender.frame(Kind::Urls, StreamId(0), &payload);
+        self.sender.send_frame(Kind::Urls, StreamId(0), &payload);
     }
 
     /// Removes a stream if both directions have ended and no data is queued.
@@ -359,19 +369,19 @@ impl<T: Copy> Machine<T> {
             // An outstanding ping precedes the last bytes.
             self.heartbeat.pongs_needed = 1 + u8::from(self.awaits_pong());
         }
-        self.sender.forget(id, &stream);
-        self.grown -= stream.window.size() - self.ours.window;
+        self.sender.remove_stream(id, &stream);
+        self.window_growth -= stream.window.size() - self.local_settings.initial_window;
         if self.is_local(id) {
-            self.local.open -= 1;
+            self.local_calls.open -= 1;
         } else {
-            self.remote.open -= 1;
+            self.remote_calls.open -= 1;
         }
         self.check_drained();
     }
 
     pub(super) fn check_drained(&mut self) {
-        if self.our_drain == Drain::Acknowledged && self.remote.open == 0 {
-            self.our_drain = Drain::Done;
+        if self.local_drain == Drain::Acknowledged && self.remote_calls.open == 0 {
+            self.local_drain = Drain::Done;
             self.actions.push_back(Action::Drained);
         }
     }
@@ -387,7 +397,7 @@ impl<T: Copy> Machine<T> {
                 self.actions.push_back(Action::Said { stream: id, tag: stream.tag, word: event });
             }
         }
-        (self.local.open, self.remote.open) = (0, 0);
+        (self.local_calls.open, self.remote_calls.open) = (0, 0);
         self.sender.clear();
         self.reader.shrink();
         self.actions.push_back(Action::Closed(reason));
@@ -396,7 +406,7 @@ impl<T: Copy> Machine<T> {
     /// Announces whether the local side's service is healthy. Older peers skip this frame.
     pub fn send_health(&mut self, healthy: bool) {
         if self.state != ConnectionState::Closed {
-            self.sender.frame(Kind::Health, StreamId(0), &[u8::from(healthy)]);
+            self.sender.send_frame(Kind::Health, StreamId(0), &[u8::from(healthy)]);
         }
     }
 
@@ -409,18 +419,18 @@ impl<T: Copy> Machine<T> {
     #[doc(hidden)]
     pub fn send_access(&mut self, report: &AccessReport) {
         if self.state != ConnectionState::Closed {
-            self.sender.frame(Kind::Access, StreamId(0), &report.encode());
+            self.sender.send_frame(Kind::Access, StreamId(0), &report.encode());
         }
     }
 
     /// Returns the peer's latest access report, once.
     #[doc(hidden)]
     pub const fn take_access(&mut self) -> Option<Box<AccessReport>> {
-        self.access.take()
+        self.access_report.take()
     }
 
     pub(super) fn is_local(&self, id: StreamId) -> bool {
-        id.0 % 2 == self.local.next % 2
+        id.0 % 2 == self.local_calls.next_stream_id % 2
     }
 }
 
@@ -435,7 +445,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
         }
         match input {
             Input::Received(bytes) => self.receive(bytes),
-            Input::MessageEnd => self.message_end(),
+            Input::MessageEnd => self.on_message_end(),
             Input::Open { stream, tag, head, end } => self.open(stream, tag, &head, end),
             Input::Tag { stream, tag } => {
                 if let Some(stream) = self.streams.get_mut(stream) {
@@ -451,17 +461,17 @@ impl<T: Copy> crate::Machine for Machine<T> {
                 self.ping();
             }
             Input::Ping => {}
-            Input::Nodes(count) => self.send_nodes(count),
+            Input::Nodes(count) => self.send_cluster_size(count),
             Input::Urls(urls) => self.send_urls(&urls),
             Input::Token(token) => {
-                self.sender.frame(Kind::Token, StreamId(0), token.as_bytes());
+                self.sender.send_frame(Kind::Token, StreamId(0), token.as_bytes());
             }
             Input::Paused(paused) => {
-                self.sender.frame(Kind::Paused, StreamId(0), &[u8::from(paused)]);
+                self.sender.send_frame(Kind::Paused, StreamId(0), &[u8::from(paused)]);
             }
             Input::Shortcut(first, wanted) => {
                 let payload = [&first.0.to_be_bytes()[..], &[wanted.into()]].concat();
-                self.sender.frame(Kind::Shortcut, StreamId(0), &payload);
+                self.sender.send_frame(Kind::Shortcut, StreamId(0), &payload);
             }
             Input::Lost(reason) => self.close(reason),
         }
@@ -470,10 +480,12 @@ impl<T: Copy> crate::Machine for Machine<T> {
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         match self.state {
-            ConnectionState::Hello { until } if now >= until => {
+            ConnectionState::AwaitingHello { deadline } if now >= deadline => {
                 self.close(Reason::HeartbeatTimeout);
             }
-            ConnectionState::Open if self.times_out(now) => self.close(Reason::HeartbeatTimeout),
+            ConnectionState::Open if self.has_timed_out(now) => {
+                self.close(Reason::HeartbeatTimeout)
+            }
             ConnectionState::Open if now >= self.heartbeat.expires_at => {
                 // This process was suspended, and the peer's bytes may be waiting in the socket.
                 // Extend the deadline once.
@@ -482,7 +494,9 @@ impl<T: Copy> crate::Machine for Machine<T> {
                 self.send_heartbeat();
             }
             ConnectionState::Open if now >= self.heartbeat.next_ping => self.send_heartbeat(),
-            ConnectionState::Hello { .. } | ConnectionState::Open | ConnectionState::Closed => {}
+            ConnectionState::AwaitingHello { .. }
+            | ConnectionState::Open
+            | ConnectionState::Closed => {}
         }
     }
 
@@ -496,7 +510,7 @@ impl<T: Copy> crate::Machine for Machine<T> {
 
     fn deadline(&self) -> Option<Instant> {
         match self.state {
-            ConnectionState::Hello { until } => Some(until),
+            ConnectionState::AwaitingHello { deadline } => Some(deadline),
             ConnectionState::Open => Some(self.heartbeat.next_ping.min(self.heartbeat.expires_at)),
             ConnectionState::Closed => None,
         }

@@ -65,18 +65,18 @@
     doc = concat!("```\n", include_str!("../../../examples/rpc_pair.rs"), "```")
 )]
 
-mod block;
 mod flow;
 mod frame;
+mod header_block;
 mod heartbeat;
 mod hello;
 mod machine;
 mod outgoing;
 mod receive;
+mod round_robin;
 mod send;
 mod stream;
 mod stream_event;
-mod turns;
 
 pub use crate::protocols::bearer::Token;
 pub use machine::Machine;

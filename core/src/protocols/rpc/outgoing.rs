@@ -2,8 +2,8 @@
 
 use super::frame::Kind;
 use super::machine::Machine;
-use super::stream::{Stage, Tail};
-use super::{Action, Reset, StreamEvent, block};
+use super::stream::{PendingEnd, Stage};
+use super::{Action, Reset, StreamEvent, header_block};
 use crate::basics::id::StreamId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -25,10 +25,10 @@ impl<T: Copy> Machine<T> {
                 assert!(open, "data must be sent after the head and before the end of the stream");
                 let left = stream.credit.checked_sub(bytes.len());
                 stream.credit = left.expect("data must not exceed the flow-control credit");
-                self.sender.data(id, stream, bytes, end);
+                self.sender.send_data(id, stream, bytes, end);
                 if end {
                     self.end_outbound(id);
-                } else if stream.withheld > 0 {
+                } else if stream.withheld_credit > 0 {
                     self.release_credit(id);
                 }
             }
@@ -41,9 +41,11 @@ impl<T: Copy> Machine<T> {
                     stream.outbound == Stage::Body,
                     "trailers must follow a body that has not ended"
                 );
-                let few = fields.len() <= self.theirs.fields;
-                if few && self.sender.fits(&fields, self.theirs.block) {
-                    self.sender.tail(id, stream, Tail::Trailers(Box::new(fields)));
+                let few = fields.len() <= self.peer_settings.max_headers;
+                if few
+                    && self.sender.trailers_fit(&fields, self.peer_settings.max_header_block_bytes)
+                {
+                    self.sender.send_end(id, stream, PendingEnd::Trailers(Box::new(fields)));
                     self.end_outbound(id);
                 } else {
                     let ours = self.is_local(id);
@@ -51,7 +53,7 @@ impl<T: Copy> Machine<T> {
                 }
             }
             StreamEvent::Reset(reset) => self.reset_stream(id, reset),
-            StreamEvent::Credit(count) => self.consumed(id, count),
+            StreamEvent::Credit(count) => self.on_consumed(id, count),
         }
     }
 
@@ -59,9 +61,17 @@ impl<T: Copy> Machine<T> {
         let Some(stream) = self.streams.get_mut(id) else { return };
         assert!(stream.outbound == Stage::Head, "only an unanswered inbound call takes a response");
         let stage = stage_after(head, end).expect("an interim response must not end a call");
-        let put = |out: &mut _| block::put_response(out, head);
-        let few = head.fields.len() <= self.theirs.fields;
-        if few && self.sender.block(Kind::Response, id, end, self.theirs.block, put) {
+        let put = |out: &mut _| header_block::put_response(out, head);
+        let few = head.fields.len() <= self.peer_settings.max_headers;
+        if few
+            && self.sender.send_header_block(
+                Kind::Response,
+                id,
+                end,
+                self.peer_settings.max_header_block_bytes,
+                put,
+            )
+        {
             stream.outbound = stage;
             if end {
                 self.end_outbound(id);
@@ -134,7 +144,7 @@ impl<T: Copy> Machine<T> {
     }
 
     pub(super) fn send_reset(&mut self, id: StreamId, reset: Reset) {
-        self.sender.block(Kind::Reset, id, false, usize::MAX, |out| {
+        self.sender.send_header_block(Kind::Reset, id, false, usize::MAX, |out| {
             out.extend_from_slice(&[u8::from(reset.started)]);
             varint::put(out, u64::from(reset.reason.codes().rpc));
         });

@@ -4,7 +4,7 @@ use super::frame::{Header, Kind, State};
 use super::machine::{ConnectionState, Drain, Machine};
 use super::outgoing::{STOP_SENDING, stage_after};
 use super::stream::{Stage, Stream};
-use super::{Action, Reset, StreamEvent, block, hello};
+use super::{Action, Reset, StreamEvent, header_block, hello};
 use crate::basics::id::{InstanceId, StreamId};
 use crate::basics::outbox::split_front;
 use crate::basics::prelude::*;
@@ -28,8 +28,8 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    pub(super) fn message_end(&mut self) {
-        if !self.reader.between_frames() {
+    pub(super) fn on_message_end(&mut self) {
+        if !self.reader.is_at_frame_boundary() {
             self.close(Reason::BadFrame);
         }
     }
@@ -38,26 +38,29 @@ impl<T: Copy> Machine<T> {
     fn read(&mut self, input: &mut BytesMut) -> Result<(), Reason> {
         match self.reader.state {
             State::Header => {
-                let Some((header, start)) = self.reader.header(input)? else { return Ok(()) };
+                let Some((header, start)) = self.reader.read_header(input)? else { return Ok(()) };
                 let taken = self.begin_frame(header, input.get(start..).unwrap_or_default())?;
                 input.advance(start + taken);
             }
             State::Payload(header) => {
-                if let Some(payload) = self.reader.payload(input, header.length) {
-                    self.frame(header, &payload)?;
+                if let Some(payload) = self.reader.read_payload(input, header.length) {
+                    self.on_frame(header, &payload)?;
                 }
             }
-            State::Data { stream, left, end } => {
-                let bytes = split_front(input, left);
-                let left = left - bytes.len();
-                self.reader.state =
-                    if left == 0 { State::Header } else { State::Data { stream, left, end } };
-                self.data(stream, bytes, end && left == 0);
+            State::Data { stream, remaining, end } => {
+                let bytes = split_front(input, remaining);
+                let remaining = remaining - bytes.len();
+                self.reader.state = if remaining == 0 {
+                    State::Header
+                } else {
+                    State::Data { stream, remaining, end }
+                };
+                self.on_data(stream, bytes, end && remaining == 0);
             }
-            State::Skip { left } => {
-                let count = left.min(input.len());
+            State::Skip { remaining } => {
+                let count = remaining.min(input.len());
                 input.advance(count);
-                self.reader.skip(left - count);
+                self.reader.skip(remaining - count);
             }
         }
         Ok(())
@@ -70,60 +73,61 @@ impl<T: Copy> Machine<T> {
         let Header { kind, stream, length, end } = header;
         if !matches!(kind, Kind::Data | Kind::Skippable) {
             if let Some(payload) = rest.get(..length) {
-                return self.frame(header, payload).map(|()| length);
+                return self.on_frame(header, payload).map(|()| length);
             }
             self.reader.state = State::Payload(header);
         } else if self.state != ConnectionState::Open {
             return Err(Reason::ProtocolError);
         } else if kind == Kind::Data && self.accept_data(header)? {
-            self.reader.state = State::Data { stream, left: length, end };
+            self.reader.state = State::Data { stream, remaining: length, end };
         } else {
             self.reader.skip(length);
         }
         Ok(0)
     }
 
-    fn frame(&mut self, header: Header, payload: &[u8]) -> Result<(), Reason> {
+    fn on_frame(&mut self, header: Header, payload: &[u8]) -> Result<(), Reason> {
         if (self.state == ConnectionState::Open) == (header.kind == Kind::Hello) {
             return Err(Reason::ProtocolError);
         }
         let id = header.stream;
         match header.kind {
-            Kind::Hello => self.hello(payload),
+            Kind::Hello => self.on_hello(payload),
             Kind::Request => self.request(id, payload, header.end),
             Kind::Response => self.response(id, payload, header.end),
-            Kind::Trailers => self.trailers(id, payload),
-            Kind::End => self.end(id),
-            Kind::Reset => self.reset(id, payload),
-            Kind::Credit => self.credit(id, payload),
+            Kind::Trailers => self.on_trailers(id, payload),
+            Kind::End => self.on_end(id),
+            Kind::Reset => self.on_reset(id, payload),
+            Kind::Credit => self.on_credit(id, payload),
             Kind::Ping => {
-                self.sender.frame(Kind::Pong, StreamId(0), payload);
+                self.sender.send_frame(Kind::Pong, StreamId(0), payload);
                 self.handle_ping();
                 Ok(())
             }
             Kind::Pong => {
-                self.pong(payload);
+                self.on_pong(payload);
                 Ok(())
             }
-            Kind::Drain => self.peer_drain(),
-            Kind::DrainAck => self.drain_ack(),
-            Kind::Nodes => self.nodes(payload),
-            Kind::Urls => self.urls(payload),
+            Kind::Drain => self.on_drain(),
+            Kind::DrainAck => self.on_drain_ack(),
+            Kind::ClusterSize => self.on_cluster_size(payload),
+            Kind::Urls => self.on_urls(payload),
             Kind::Access => {
-                self.access = Some(AccessReport::decode(payload).ok_or(Reason::BadFrame)?.into());
+                self.access_report =
+                    Some(AccessReport::decode(payload).ok_or(Reason::BadFrame)?.into());
                 Ok(())
             }
             Kind::Token => self.token(payload),
-            Kind::Paused => self.paused(payload),
-            Kind::Shortcut => self.shortcut(payload),
+            Kind::Paused => self.on_paused(payload),
+            Kind::Shortcut => self.on_shortcut(payload),
             Kind::Health => parse_bool(payload).map(|healthy| self.peer_healthy = healthy),
             Kind::Data | Kind::Skippable => Ok(()),
         }
     }
 
-    fn hello(&mut self, payload: &[u8]) -> Result<(), Reason> {
+    fn on_hello(&mut self, payload: &[u8]) -> Result<(), Reason> {
         let (identity, settings) = hello::decode(payload)?;
-        self.theirs = settings;
+        self.peer_settings = settings;
         self.state = ConnectionState::Open;
         self.heartbeat.next_ping = self.clock.now() + self.limits.heartbeat;
         self.actions.push_back(Action::Ready(identity));
@@ -132,18 +136,18 @@ impl<T: Copy> Machine<T> {
     }
 
     fn request(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
-        let drain_acked = matches!(self.our_drain, Drain::Acknowledged | Drain::Done);
-        if self.is_local(id) || id.0 < self.remote.next || drain_acked {
+        let drain_acked = matches!(self.local_drain, Drain::Acknowledged | Drain::Done);
+        if self.is_local(id) || id.0 < self.remote_calls.next_stream_id || drain_acked {
             return Err(Reason::ProtocolError);
         }
-        let head = block::request(payload, self.ours.fields)?;
-        self.remote.next = id.0 + 2;
+        let head = header_block::request(payload, self.local_settings.max_headers)?;
+        self.remote_calls.next_stream_id = id.0 + 2;
         if self.heartbeat.retired {
             // The request may be minutes old, and its client may already have received an error.
             self.send_reset(id, Reset { reason: Reason::Draining, started: false });
             return Ok(());
         }
-        if self.remote.open >= self.limits.streams {
+        if self.remote_calls.open >= self.limits.streams {
             // The peer no longer counts calls whose response it has declined toward the stream
             // limit. Remove one such call to make room, or refuse the new call if there is none.
             let Some((oldest, _)) = self.streams.iter().find(|(_, stream)| stream.abandoned) else {
@@ -152,20 +156,20 @@ impl<T: Copy> Machine<T> {
             };
             self.end_abandoned(oldest);
         }
-        self.remote.open += 1;
-        let transport = TransportProtocol::of(&head);
+        self.remote_calls.open += 1;
+        let transport = TransportProtocol::from_request(&head);
         self.actions.push_back(Action::Opened { stream: id, head, end });
         self.insert(id, None, if end { Stage::Ended } else { Stage::Body }, Stage::Head, transport);
         Ok(())
     }
 
     fn response(&mut self, id: StreamId, payload: &[u8], end: bool) -> Result<(), Reason> {
-        let fields_max = self.ours.fields;
-        let Some(stream) = self.find(id)? else { return Ok(()) };
+        let fields_max = self.local_settings.max_headers;
+        let Some(stream) = self.find_stream(id)? else { return Ok(()) };
         if stream.inbound != Stage::Head {
             return Err(Reason::ProtocolError);
         }
-        let head = block::response(payload, fields_max)?;
+        let head = header_block::response(payload, fields_max)?;
         stream.inbound = stage_after(&head, end).ok_or(Reason::ProtocolError)?;
         if stream.inbound == Stage::Head {
             stream.interim_responses += 1;
@@ -181,16 +185,16 @@ impl<T: Copy> Machine<T> {
     /// Validates a DATA frame's header against its stream's state and window, before the payload is
     /// read. Returns `false` if the call has ended and the payload must be skipped.
     fn accept_data(&mut self, header: Header) -> Result<bool, Reason> {
-        let Some(stream) = self.find(header.stream)? else { return Ok(false) };
+        let Some(stream) = self.find_stream(header.stream)? else { return Ok(false) };
         if !matches!(stream.inbound, Stage::Body | Stage::Raw) {
             return Err(Reason::ProtocolError);
         }
         if stream.window.allows(header.length) { Ok(true) } else { Err(Reason::FlowControl) }
     }
 
-    fn data(&mut self, id: StreamId, bytes: BytesMut, end: bool) {
+    fn on_data(&mut self, id: StreamId, bytes: BytesMut, end: bool) {
         if let Some(stream) = self.streams.get_mut(id) {
-            stream.window.received(bytes.len(), self.clock.now());
+            stream.window.on_received(bytes.len(), self.clock.now());
             if end {
                 stream.inbound = Stage::Ended;
             }
@@ -198,20 +202,20 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    fn trailers(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
-        let fields_max = self.ours.fields;
-        let Some(stream) = self.find(id)? else { return Ok(()) };
+    fn on_trailers(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
+        let fields_max = self.local_settings.max_headers;
+        let Some(stream) = self.find_stream(id)? else { return Ok(()) };
         if stream.inbound != Stage::Body {
             return Err(Reason::ProtocolError);
         }
-        let fields = block::trailers(payload, fields_max)?;
+        let fields = header_block::decode_trailers(payload, fields_max)?;
         stream.inbound = Stage::Ended;
         self.deliver(id, StreamEvent::Trailers(fields));
         Ok(())
     }
 
-    fn end(&mut self, id: StreamId) -> Result<(), Reason> {
-        let Some(stream) = self.find(id)? else { return Ok(()) };
+    fn on_end(&mut self, id: StreamId) -> Result<(), Reason> {
+        let Some(stream) = self.find_stream(id)? else { return Ok(()) };
         if !matches!(stream.inbound, Stage::Body | Stage::Raw) {
             return Err(Reason::ProtocolError);
         }
@@ -220,11 +224,11 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    fn reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
-        let Some(stream) = self.find(id)? else { return Ok(()) };
+    fn on_reset(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
+        let Some(stream) = self.find_stream(id)? else { return Ok(()) };
         let mut cursor = Cursor::new(payload);
-        let started = cursor.flag()?;
-        let reset = Reset { reason: Reason::from_rpc(cursor.number()?), started };
+        let started = cursor.read_bool()?;
+        let reset = Reset { reason: Reason::from_rpc(cursor.read_varint()?), started };
         cursor.finish()?;
         if reset == STOP_SENDING && stream.is_undelivered() {
             stream.abandoned = true;
@@ -235,8 +239,8 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    fn credit(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
-        let Some(stream) = self.find(id)? else { return Ok(()) };
+    fn on_credit(&mut self, id: StreamId, payload: &[u8]) -> Result<(), Reason> {
+        let Some(stream) = self.find_stream(id)? else { return Ok(()) };
         let count = varint::read_whole(payload)?;
         if count == 0 {
             return Err(Reason::BadFrame);
@@ -244,13 +248,13 @@ impl<T: Copy> Machine<T> {
         if stream.outbound == Stage::Ended {
             return Ok(());
         }
-        stream.granted(count)?;
+        stream.add_credit(count)?;
         self.release_credit(id);
         Ok(())
     }
 
-    fn pong(&mut self, payload: &[u8]) {
-        if payload == u64::from(self.heartbeat.pings).to_be_bytes()
+    fn on_pong(&mut self, payload: &[u8]) {
+        if payload == u64::from(self.heartbeat.ping_count).to_be_bytes()
             && let Some(sent) = self.heartbeat.ping_sent_at.take()
         {
             let rtt = self.clock.now().since(sent);
@@ -262,32 +266,32 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    fn peer_drain(&mut self) -> Result<(), Reason> {
-        if self.peer_drains {
+    fn on_drain(&mut self) -> Result<(), Reason> {
+        if self.is_peer_draining {
             return Err(Reason::ProtocolError);
         }
-        self.peer_drains = true;
-        self.sender.frame(Kind::DrainAck, StreamId(0), &[]);
+        self.is_peer_draining = true;
+        self.sender.send_frame(Kind::DrainAck, StreamId(0), &[]);
         self.actions.push_back(Action::PeerDrains);
         Ok(())
     }
 
-    fn drain_ack(&mut self) -> Result<(), Reason> {
-        if self.our_drain != Drain::Asked {
+    fn on_drain_ack(&mut self) -> Result<(), Reason> {
+        if self.local_drain != Drain::Requested {
             return Err(Reason::ProtocolError);
         }
-        self.our_drain = Drain::Acknowledged;
+        self.local_drain = Drain::Acknowledged;
         self.check_drained();
         Ok(())
     }
 
-    fn nodes(&mut self, payload: &[u8]) -> Result<(), Reason> {
-        let count = varint::narrow(varint::read_whole(payload)?);
+    fn on_cluster_size(&mut self, payload: &[u8]) -> Result<(), Reason> {
+        let count = varint::to_usize(varint::read_whole(payload)?);
         self.actions.push_back(Action::Nodes(count));
         Ok(())
     }
 
-    fn urls(&mut self, payload: &[u8]) -> Result<(), Reason> {
+    fn on_urls(&mut self, payload: &[u8]) -> Result<(), Reason> {
         let (mut cursor, mut urls) = (Cursor::new(payload), Vec::new());
         while !cursor.is_empty() {
             let url = Some(cursor.text()?).filter(|url| valid_target(url));
@@ -303,12 +307,12 @@ impl<T: Copy> Machine<T> {
         Ok(())
     }
 
-    fn paused(&mut self, payload: &[u8]) -> Result<(), Reason> {
+    fn on_paused(&mut self, payload: &[u8]) -> Result<(), Reason> {
         self.actions.push_back(Action::Paused(parse_bool(payload)?));
         Ok(())
     }
 
-    fn shortcut(&mut self, payload: &[u8]) -> Result<(), Reason> {
+    fn on_shortcut(&mut self, payload: &[u8]) -> Result<(), Reason> {
         let (instance, rest) = payload.split_first_chunk().ok_or(Reason::BadFrame)?;
         self.actions.push_back(Action::Shortcut(
             InstanceId(u64::from_be_bytes(*instance)),
@@ -319,9 +323,9 @@ impl<T: Copy> Machine<T> {
 
     /// Looks up the stream of a received frame. Returns `None` if the call has ended, and an error
     /// if the stream was never opened.
-    fn find(&mut self, id: StreamId) -> Result<Option<&mut Stream<T>>, Reason> {
-        let calls = if self.is_local(id) { self.local } else { self.remote };
-        if id.0 >= calls.next {
+    fn find_stream(&mut self, id: StreamId) -> Result<Option<&mut Stream<T>>, Reason> {
+        let calls = if self.is_local(id) { self.local_calls } else { self.remote_calls };
+        if id.0 >= calls.next_stream_id {
             return Err(Reason::ProtocolError);
         }
         Ok(self.streams.get_mut(id).map(|stream| &mut **stream).filter(|stream| !stream.abandoned))

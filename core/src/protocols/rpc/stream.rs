@@ -25,7 +25,7 @@ pub(super) enum Stage {
 
 /// The frame that ends a stream's outbound direction once its queued data has been sent.
 #[derive(Debug)]
-pub(super) enum Tail {
+pub(super) enum PendingEnd {
     /// No end is pending: the direction is still open, or its end was already sent.
     None,
     /// The direction ends without trailers.
@@ -48,14 +48,14 @@ pub(super) struct Stream<T> {
     /// The stage of the data that is sent to the peer. It advances when data is submitted, even if
     /// that data is still queued.
     pub(super) outbound: Stage,
-    pub(super) window: Window,
+    pub(super) window: ReceiveWindow,
     /// The remaining send credit: the number of body bytes that the local side may still send.
     pub(super) credit: usize,
     /// Credit that the peer has granted but that has not been emitted in a `Credit` event yet.
-    pub(super) withheld: u64,
+    pub(super) withheld_credit: u64,
     /// Outbound data waiting for write capacity.
     pub(super) queue: Outbox,
-    pub(super) tail: Tail,
+    pub(super) pending_end: PendingEnd,
     /// For a locally opened call, the index of the WebSocket message that holds its request.
     pub(super) message: u64,
     /// The number of interim (1xx) responses received.
@@ -78,7 +78,7 @@ impl<T> Stream<T> {
     /// Returns `true` if no more events are emitted for this call, because both directions have
     /// ended or the local side stopped receiving.
     pub(super) fn is_detached(&self) -> bool {
-        self.is_over() || self.pending_reset.is_some()
+        self.has_ended_both_ways() || self.pending_reset.is_some()
     }
 
     /// Returns `true` if the peer's request has fully arrived, but the local side has neither
@@ -101,22 +101,22 @@ impl<T> Stream<T> {
     }
 
     /// Returns `true` if both directions have ended.
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn has_ended_both_ways(&self) -> bool {
         self.inbound == Stage::Ended && self.outbound == Stage::Ended
     }
 
     /// Returns `true` if both directions have ended and no data is queued.
     pub(super) fn is_done(&self) -> bool {
-        self.is_over() && !self.has_queued_data()
+        self.has_ended_both_ways() && !self.has_queued_data()
     }
 
     /// Adds credit granted by the peer. Fails if the total would exceed the protocol's maximum.
-    pub(super) fn granted(&mut self, count: u64) -> Result<(), Reason> {
-        let open = varint::wide(self.credit.saturating_add(self.queue.len()));
-        if open.saturating_add(self.withheld).saturating_add(count) > CREDIT_MAX {
+    pub(super) fn add_credit(&mut self, count: u64) -> Result<(), Reason> {
+        let open = varint::to_u64(self.credit.saturating_add(self.queue.len()));
+        if open.saturating_add(self.withheld_credit).saturating_add(count) > CREDIT_MAX {
             return Err(Reason::FlowControl);
         }
-        self.withheld += count;
+        self.withheld_credit += count;
         Ok(())
     }
 
@@ -125,36 +125,43 @@ impl<T> Stream<T> {
     /// it may have to be buffered locally.
     pub(super) fn release_credit(&mut self, most: usize) -> Option<usize> {
         let open = self.credit.saturating_add(self.queue.len());
-        let capacity = varint::wide(most.saturating_sub(open));
-        let count = self.withheld.min(capacity);
-        if count == 0 || count < self.withheld && count < varint::wide(most / 4) {
+        let capacity = varint::to_u64(most.saturating_sub(open));
+        let count = self.withheld_credit.min(capacity);
+        if count == 0 || count < self.withheld_credit && count < varint::to_u64(most / 4) {
             return None;
         }
-        self.withheld -= count;
-        self.credit += varint::narrow(count);
-        Some(varint::narrow(count))
+        self.withheld_credit -= count;
+        self.credit += varint::to_usize(count);
+        Some(varint::to_usize(count))
     }
 }
 
-/// The receive window of one stream. `left` is the credit that the peer has not used, and `unread`
-/// is the data received but not yet consumed. Their sum never exceeds `size`.
+/// The receive window of one stream. `remaining_credit` is the credit that the peer has not used,
+/// and `unread` is the data received but not yet consumed. Their sum never exceeds `size`.
 #[derive(Debug)]
-pub(super) struct Window {
+pub(super) struct ReceiveWindow {
     size: usize,
-    left: usize,
+    remaining_credit: usize,
     unread: usize,
     /// The bytes consumed in the current auto-tuning sample. The first sample starts at the first
     /// consumed byte, to exclude the sender's processing time.
     consumed: usize,
-    since: Option<Instant>,
+    sample_start: Option<Instant>,
     /// When the consumer fell behind, meaning that unread data came to exceed an eighth of the
     /// window.
-    backlog: Option<Instant>,
+    backlog_since: Option<Instant>,
 }
 
-impl Window {
+impl ReceiveWindow {
     pub(super) const fn new(size: usize) -> Self {
-        Self { size, left: size, unread: 0, consumed: 0, since: None, backlog: None }
+        Self {
+            size,
+            remaining_credit: size,
+            unread: 0,
+            consumed: 0,
+            sample_start: None,
+            backlog_since: None,
+        }
     }
 
     pub(super) const fn size(&self) -> usize {
@@ -163,15 +170,15 @@ impl Window {
 
     /// Returns `true` if the peer has credit for `count` more bytes.
     pub(super) const fn allows(&self, count: usize) -> bool {
-        count <= self.left
+        count <= self.remaining_credit
     }
 
     /// Records received bytes. Their whole frame must have passed [`allows`](Self::allows).
-    pub(super) fn received(&mut self, count: usize, now: Instant) {
-        self.left = self.left.saturating_sub(count);
+    pub(super) fn on_received(&mut self, count: usize, now: Instant) {
+        self.remaining_credit = self.remaining_credit.saturating_sub(count);
         self.unread += count;
         if self.has_backlog() {
-            self.backlog.get_or_insert(now);
+            self.backlog_since.get_or_insert(now);
         }
     }
 
@@ -185,7 +192,7 @@ impl Window {
     /// The sample holds the number of bytes and a duration. The duration is the average time to
     /// consume `enough` bytes, or the time for which the consumer was behind if that is longer. A
     /// duration of only a few round trips suggests that the window limits the sender.
-    pub(super) fn consumed(
+    pub(super) fn on_consumed(
         &mut self,
         count: usize,
         enough: usize,
@@ -197,15 +204,15 @@ impl Window {
         }
         self.unread -= count;
         self.consumed = self.consumed.saturating_add(count);
-        let span = now.since(*self.since.get_or_insert(now));
+        let span = now.since(*self.sample_start.get_or_insert(now));
         if self.has_backlog() {
             return None;
         }
-        let waited = now.since(self.backlog.take().unwrap_or(now));
+        let waited = now.since(self.backlog_since.take().unwrap_or(now));
         if self.consumed < enough {
             return None;
         }
-        self.since = Some(now);
+        self.sample_start = Some(now);
         let times = u32::try_from(self.consumed / enough.max(1)).unwrap_or(u32::MAX);
         Some((core::mem::take(&mut self.consumed), waited.max(span / times)))
     }
@@ -214,14 +221,15 @@ impl Window {
         self.size += count;
     }
 
-    /// Returns the credit to grant now, once it reaches half the window or [`GRANT`], whichever is
-    /// less. Batching keeps CREDIT frames rare without stalling a peer on a high-latency link.
-    pub(super) fn grant(&mut self) -> Option<usize> {
-        let owed = self.size.saturating_sub(self.left).saturating_sub(self.unread);
-        if owed == 0 || owed < GRANT.min(self.size / 2) {
+    /// Returns the credit to grant now, once it reaches half the window or [`CREDIT_THRESHOLD`],
+    /// whichever is less. Batching keeps CREDIT frames rare without stalling a peer on a
+    /// high-latency link.
+    pub(super) fn take_credit(&mut self) -> Option<usize> {
+        let owed = self.size.saturating_sub(self.remaining_credit).saturating_sub(self.unread);
+        if owed == 0 || owed < CREDIT_THRESHOLD.min(self.size / 2) {
             return None;
         }
-        self.left += owed;
+        self.remaining_credit += owed;
         Some(owed)
     }
 }
@@ -229,4 +237,4 @@ impl Window {
 /// The number of consumed bytes at which credit is always granted, even if that is less than half
 /// the window. If a large window were replenished only in halves, a sender on a path with a high
 /// bandwidth-delay product would run out of credit.
-const GRANT: usize = 256 * 1024;
+const CREDIT_THRESHOLD: usize = 256 * 1024;

@@ -27,12 +27,12 @@ pub(crate) enum TransportProtocol {
 
 impl TransportProtocol {
     /// Returns the transport of a request on a tunnel or link, or `None` for HTTP.
-    pub(crate) fn of(head: &RequestHead) -> Option<Self> {
-        let is_udp = || head.fields.get("upgrade") == Some(Self::Udp.upgrade());
+    pub(crate) fn from_request(head: &RequestHead) -> Option<Self> {
+        let is_udp = || head.fields.get("upgrade") == Some(Self::Udp.upgrade_token());
         is_request(head).then(|| if is_udp() { Self::Udp } else { Self::Tcp })
     }
 
-    const fn upgrade(self) -> &'static [u8] {
+    const fn upgrade_token(self) -> &'static [u8] {
         match self {
             Self::Tcp => b"pico-tcp",
             Self::Udp => b"pico-udp",
@@ -48,15 +48,15 @@ pub(crate) fn request(
     request_id: &str,
 ) -> RequestHead {
     let Origin { peer, client, local } = origin;
-    let ip = client.unwrap_or(UNKNOWN.ip());
+    let ip = client.unwrap_or(UNKNOWN_ADDRESS.ip());
     let source = SocketAddr::new(ip, if ip == peer.ip().to_canonical() { peer.port() } else { 0 });
-    let unknown = if ip.is_ipv4() { UNKNOWN } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
+    let unknown = if ip.is_ipv4() { UNKNOWN_ADDRESS } else { (Ipv6Addr::UNSPECIFIED, 0).into() };
     let local = local.map_or(unknown, |local| (local.ip().to_canonical(), local.port()).into());
     let client = client.map_or_else(|| "unknown".into(), |client| client.to_string());
     let mut fields = Fields::with_capacity(5, 256);
-    fields.push(b"upgrade", transport.upgrade());
-    fields.push(rules::CLIENT.as_bytes(), client.as_bytes());
-    fields.push(rules::ADDRESSES.as_bytes(), format!("{source} {local}").as_bytes());
+    fields.push(b"upgrade", transport.upgrade_token());
+    fields.push(rules::CLIENT_IP_HEADER.as_bytes(), client.as_bytes());
+    fields.push(rules::ADDRESSES_HEADER.as_bytes(), format!("{source} {local}").as_bytes());
     fields.push(b"x-request-id", request_id.as_bytes());
     RequestHead::new(Method::CONNECT, endpoint.as_bytes(), fields)
 }
@@ -70,17 +70,17 @@ pub(crate) fn is_request(head: &RequestHead) -> bool {
 /// Returns the addresses in a [`request`]. Missing or invalid addresses count as unknown.
 pub(crate) fn addresses(head: &RequestHead) -> Addresses {
     let parse = || {
-        let text = str::from_utf8(head.fields.get(rules::ADDRESSES)?).ok()?;
+        let text = str::from_utf8(head.fields.get(rules::ADDRESSES_HEADER)?).ok()?;
         let (source, destination) = text.split_once(' ')?;
         Some(Addresses { source: source.parse().ok()?, destination: destination.parse().ok()? })
     };
-    parse().unwrap_or(Addresses { source: UNKNOWN, destination: UNKNOWN })
+    parse().unwrap_or(Addresses { source: UNKNOWN_ADDRESS, destination: UNKNOWN_ADDRESS })
 }
 
 /// Builds the response with which an agent reports that it has connected to its service.
 pub(crate) fn response(transport: TransportProtocol) -> ResponseHead {
     let mut fields = Fields::with_capacity(1, 16);
-    fields.push(b"upgrade", transport.upgrade());
+    fields.push(b"upgrade", transport.upgrade_token());
     ResponseHead::new(StatusCode::SWITCHING_PROTOCOLS, b"", fields)
 }
 
@@ -97,7 +97,7 @@ pub(crate) fn is_private_refusal(head: &ResponseHead) -> bool {
 /// Returns whether `head` is a valid [`response`].
 pub(crate) fn is_response(transport: TransportProtocol, head: &ResponseHead) -> bool {
     head.status == StatusCode::SWITCHING_PROTOCOLS
-        && head.fields.get("upgrade") == Some(transport.upgrade())
+        && head.fields.get("upgrade") == Some(transport.upgrade_token())
 }
 
-const UNKNOWN: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);
+const UNKNOWN_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::UNSPECIFIED), 0);

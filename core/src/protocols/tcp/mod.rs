@@ -48,7 +48,7 @@ pub(crate) const fn flush_timeout(limits: &Limits, has_ended: bool) -> Duration 
 
 /// Returns whether a reset means only that the callee has gone, so that output which had already
 /// ended is still delivered. Other resets, such as a revocation, discard that output.
-pub(crate) const fn is_departure(reason: Reason) -> bool {
+pub(crate) const fn is_callee_disconnect(reason: Reason) -> bool {
     matches!(
         reason,
         Reason::Closed

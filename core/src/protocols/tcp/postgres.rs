@@ -4,7 +4,7 @@ use crate::basics::time::Instant;
 
 /// The first message of a connection, as far as [`parse`] recognizes it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Opening {
+pub enum FirstMessage {
     /// More bytes are needed, up to [`REQUEST_BYTES`].
     Incomplete,
     /// An `SSLRequest`.
@@ -19,14 +19,14 @@ pub enum Opening {
 
 /// Classifies the first bytes of a connection. Neither TLS nor HTTP starts with a zero byte, so one
 /// byte is enough to exclude them.
-pub fn parse(bytes: &[u8]) -> Opening {
+pub fn parse(bytes: &[u8]) -> FirstMessage {
     // Each message starts with its length and a protocol version, as two 32-bit integers.
     match bytes {
-        [0, 0, 0, 8, 4, 210, 22, 47, ..] => Opening::Tls,
-        [0, 0, 0, 8, 4, 210, 22, 48, ..] => Opening::Gssapi,
-        [0, 0, _, _, 4, 210, 22, 46, ..] | [0, 0, _, _, 0, 3, _, _, ..] => Opening::Plaintext,
-        [] | [0] | [0, 0, ..] if bytes.len() < REQUEST_BYTES => Opening::Incomplete,
-        _ => Opening::Other,
+        [0, 0, 0, 8, 4, 210, 22, 47, ..] => FirstMessage::Tls,
+        [0, 0, 0, 8, 4, 210, 22, 48, ..] => FirstMessage::Gssapi,
+        [0, 0, _, _, 4, 210, 22, 46, ..] | [0, 0, _, _, 0, 3, _, _, ..] => FirstMessage::Plaintext,
+        [] | [0] | [0, 0, ..] if bytes.len() < REQUEST_BYTES => FirstMessage::Incomplete,
+        _ => FirstMessage::Other,
     }
 }
 
@@ -37,7 +37,7 @@ pub fn parse(bytes: &[u8]) -> Opening {
 #[derive(Default, Debug)]
 pub(crate) struct Negotiation {
     /// The total credit that the call has granted.
-    granted: usize,
+    granted_credit: usize,
     /// When the service must have answered, once it is connected.
     pub(crate) deadline: Option<Instant>,
 }
@@ -45,15 +45,15 @@ pub(crate) struct Negotiation {
 impl Negotiation {
     /// Records new credit, and returns the part that may be used before the answer.
     pub(crate) fn on_credit(&mut self, more: usize) -> usize {
-        let missing = REQUEST_BYTES.saturating_sub(self.granted);
-        self.granted = self.granted.saturating_add(more);
+        let missing = REQUEST_BYTES.saturating_sub(self.granted_credit);
+        self.granted_credit = self.granted_credit.saturating_add(more);
         more.min(missing)
     }
 
     /// Returns the withheld credit if the service's first bytes accept TLS. A TLS server sends
     /// nothing more before the `ClientHello`.
-    pub(crate) fn on_answer(self, bytes: &[u8], end: bool) -> Option<usize> {
-        (bytes == ACCEPT && !end).then_some(self.granted.saturating_sub(REQUEST_BYTES))
+    pub(crate) fn on_response(self, bytes: &[u8], end: bool) -> Option<usize> {
+        (bytes == ACCEPT && !end).then_some(self.granted_credit.saturating_sub(REQUEST_BYTES))
     }
 }
 

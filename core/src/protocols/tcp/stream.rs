@@ -3,7 +3,7 @@
 use super::websocket::{Message, WebSocket};
 use crate::basics::limits::Limits;
 use crate::basics::machine::{Machine as _, next_action};
-use crate::basics::outbox::{Outbox, split_front, unpin};
+use crate::basics::outbox::{Outbox, release_read_buffer, split_front};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::seed::Seed;
@@ -25,7 +25,7 @@ pub struct Stream {
     input: BytesMut,
     credit: usize,
     /// The number of bytes passed to [`send`](Self::send) and not yet reported as written.
-    unreported: usize,
+    unreported_bytes: usize,
     inbound: Inbound,
     /// Whether the owner has ended the outbound direction.
     outbound_ended: bool,
@@ -93,27 +93,27 @@ enum Inbound {
 /// The state of the socket's write side.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Shutdown {
-    No,
+    NotRequested,
     Requested,
     /// The socket was closed with unsent output.
-    Cut,
+    Aborted,
 }
 
 impl Stream {
     /// Creates a stream that waits for [`open`](Self::open). `input` and `outbox` hold the bytes
     /// that a preceding handshake left unread and unsent.
     pub fn new(mut input: BytesMut, outbox: Outbox, limits: Arc<Limits>) -> Self {
-        unpin(&mut input);
+        release_read_buffer(&mut input);
         Self {
             framing: Framing::Raw(outbox),
             state: State::Waiting,
             input,
             credit: 0,
-            unreported: 0,
+            unreported_bytes: 0,
             inbound: Inbound::Open,
             outbound_ended: false,
             eof: false,
-            shutdown: Shutdown::No,
+            shutdown: Shutdown::NotRequested,
             flush_timeout: None,
             actions: VecDeque::new(),
             limits,
@@ -161,7 +161,7 @@ impl Stream {
     }
 
     /// Handles a socket event.
-    pub fn event(&mut self, now: Instant, event: Event) {
+    pub fn on_socket_event(&mut self, now: Instant, event: Event) {
         if self.state == State::Closed {
             return;
         }
@@ -175,10 +175,10 @@ impl Stream {
             }
         }
         match (&mut self.framing, event) {
-            (_, Event::Lost(_)) => return self.lose(),
+            (_, Event::Lost(_)) => return self.on_socket_lost(),
             // An attacker could have forged this FIN. After a refusal, no data can be lost.
             (Framing::Raw(_), Event::Truncated) if !matches!(self.state, State::Refusing(_)) => {
-                return self.lose();
+                return self.on_socket_lost();
             }
             (Framing::Raw(_), Event::Eof | Event::Truncated) => {
                 if self.inbound == Inbound::Open {
@@ -202,7 +202,7 @@ impl Stream {
     }
 
     /// Allows `count` more bytes to be passed on as [`Action::Data`].
-    pub fn credit(&mut self, now: Instant, count: usize) {
+    pub fn add_credit(&mut self, now: Instant, count: usize) {
         self.credit = self.credit.saturating_add(count);
         self.advance(now);
     }
@@ -213,7 +213,7 @@ impl Stream {
         if self.state != State::Open || self.outbound_ended {
             return;
         }
-        self.unreported = self.unreported.saturating_add(bytes.len());
+        self.unreported_bytes = self.unreported_bytes.saturating_add(bytes.len());
         self.outbound_ended = end;
         match &mut self.framing {
             Framing::WebSocket(ws) => ws.send(now, bytes, end),
@@ -312,7 +312,7 @@ impl Stream {
     /// Returns whether the socket was closed with unsent output. If so, the owner must cancel an
     /// [`Action::Finish`] that the driver has not processed yet.
     pub fn was_truncated(&self) -> bool {
-        self.shutdown == Shutdown::Cut
+        self.shutdown == Shutdown::Aborted
     }
 
     fn start_closing(&mut self, now: Instant, reason: Reason, timeout: Duration) {
@@ -330,14 +330,14 @@ impl Stream {
     fn advance(&mut self, now: Instant) {
         if self.state == State::Open {
             // Framing and the preamble only make this estimate lower until the outbox is empty.
-            let left = self.unreported.min(self.outbox().len());
-            let written = core::mem::replace(&mut self.unreported, left) - left;
+            let left = self.unreported_bytes.min(self.outbox().len());
+            let written = core::mem::replace(&mut self.unreported_bytes, left) - left;
             self.actions.extend((written > 0).then_some(Action::Written(written)));
             self.deliver(now);
             self.close_if_complete(now);
         }
         if self.is_active() {
-            return unpin(&mut self.input);
+            return release_read_buffer(&mut self.input);
         }
         self.input = BytesMut::new();
         let flushed = self.outbox().is_empty();
@@ -440,14 +440,14 @@ impl Stream {
     }
 
     fn finish(&mut self) {
-        if self.shutdown == Shutdown::No {
+        if self.shutdown == Shutdown::NotRequested {
             self.shutdown = Shutdown::Requested;
             self.actions.push_back(Action::Finish);
         }
     }
 
     /// Handles a socket that can no longer be used.
-    fn lose(&mut self) {
+    fn on_socket_lost(&mut self) {
         if self.is_active() {
             self.actions.push_back(Action::Reset(Reason::ConnectionLost));
         }
@@ -457,7 +457,7 @@ impl Stream {
     fn close(&mut self) {
         if !self.outbox().is_empty() {
             // Withdraw the FIN, so that truncated data does not look complete.
-            self.shutdown = Shutdown::Cut;
+            self.shutdown = Shutdown::Aborted;
             self.actions.retain(|action| *action != Action::Finish);
         }
         (self.state, self.framing) = (State::Closed, Framing::Raw(Outbox::new()));

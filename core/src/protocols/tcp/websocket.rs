@@ -12,7 +12,7 @@ use core::time::Duration;
 pub(super) struct WebSocket {
     pub(super) machine: ws::Machine,
     pub(super) role: ws::Role,
-    /// The part of [`END`] that the current text message has yet to match.
+    /// The part of [`END_MESSAGE`] that the current text message has yet to match.
     expected: &'static [u8],
     /// When to send a Ping, unless data is sent before.
     pub(super) ping_at: Instant,
@@ -34,7 +34,7 @@ pub(super) enum Message {
 
 impl WebSocket {
     pub(super) fn new(now: Instant, machine: ws::Machine, role: ws::Role) -> Self {
-        Self { machine, role, expected: END, ping_at: now + PING_INTERVAL }
+        Self { machine, role, expected: END_MESSAGE, ping_at: now + PING_INTERVAL }
     }
 
     /// Sends data, followed by the end of data if `end` is set.
@@ -44,7 +44,7 @@ impl WebSocket {
             self.machine.send(Kind::Binary, bytes);
         }
         if end {
-            self.machine.send(Kind::Text, END.into());
+            self.machine.send(Kind::Text, END_MESSAGE.into());
         }
     }
 
@@ -72,7 +72,7 @@ impl WebSocket {
                     self.expected = rest;
                 }
                 ws::Action::MessageEnd { kind: Kind::Text } => {
-                    let is_end = core::mem::replace(&mut self.expected, END).is_empty();
+                    let is_end = core::mem::replace(&mut self.expected, END_MESSAGE).is_empty();
                     return Some(if is_end { Message::End } else { Message::Invalid });
                 }
                 ws::Action::MessageEnd { kind: Kind::Binary } | ws::Action::Pong(_) => {}
@@ -84,7 +84,7 @@ impl WebSocket {
 }
 
 /// The text message that ends a direction.
-const END: &[u8] = b"eof";
+const END_MESSAGE: &[u8] = b"eof";
 /// The longest time without output. Load balancers commonly close a connection after 30 or 60
 /// seconds of silence.
 const PING_INTERVAL: Duration = Duration::from_secs(20);

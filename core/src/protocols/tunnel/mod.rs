@@ -2,8 +2,8 @@
 //! client side of the opening handshake.
 
 mod handshake;
-pub(crate) mod hold;
 pub(crate) mod node;
+pub(crate) mod outage_grace;
 mod send_budget;
 pub(crate) mod shortcut;
 pub(crate) mod stage;
@@ -273,7 +273,7 @@ impl<T: Copy> Machine<T> {
                 | ws::Action::Pong(_) => {}
                 ws::Action::Finish if self.stage == Stage::Closed => {}
                 ws::Action::Finish => self.actions.push_back(Action::Finish),
-                ws::Action::Closed(reason) => self.closed(reason),
+                ws::Action::Closed(reason) => self.on_closed(reason),
             }
         }
         if let Some(reason) = self.ws.ending() {
@@ -281,7 +281,7 @@ impl<T: Copy> Machine<T> {
         }
     }
 
-    fn closed(&mut self, reason: Reason) {
+    fn on_closed(&mut self, reason: Reason) {
         self.feed(rpc::Input::Lost(reason));
         let reason = match self.stage {
             Stage::Closing(why) => why,
@@ -298,7 +298,7 @@ impl<T: Copy> Machine<T> {
     /// `outbox_bytes`.
     fn data_max(&self) -> usize {
         let (budget, usual) = (self.send_budget.limit(), self.rpc.limits.outbox_bytes);
-        let fast = budget > BUDGET_DEFAULT && !self.ws.owes_pong();
+        let fast = budget > BUDGET_DEFAULT && !self.ws.has_pending_pong();
         budget.min(if fast { usual.saturating_mul(2) } else { usual })
     }
 
@@ -356,10 +356,10 @@ impl<T: Copy> crate::Machine for Machine<T> {
             }
             Input::Eof => self.ws.handle(now, ws::Input::Eof),
             Input::Sent(count) => {
-                self.send_budget.sent(count, now);
+                self.send_budget.on_sent(count, now);
                 self.ws.handle(now, ws::Input::Sent(count));
             }
-            Input::Lost => self.closed(Reason::ConnectionLost),
+            Input::Lost => self.on_closed(Reason::ConnectionLost),
             // RPC inputs produce no WebSocket actions, so skip polling the WebSocket layer.
             Input::Rpc(input) => return self.feed(input),
             Input::Close(reason) => {

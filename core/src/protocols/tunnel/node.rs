@@ -6,7 +6,7 @@ use crate::protocols::head::Fields;
 
 /// Reads the instance ID from the `x-pico-node` header, which must occur exactly once.
 pub(crate) fn read_instance_id(fields: &Fields) -> Option<InstanceId> {
-    parse_instance_id(fields.only(NODE)?)
+    parse_instance_id(fields.single_value(NODE_HEADER)?)
 }
 
 /// Parses a nonzero instance ID from exactly 16 lowercase hexadecimal digits.
@@ -19,8 +19,8 @@ pub(super) fn parse_instance_id(value: &[u8]) -> Option<InstanceId> {
 
 /// Adds the `x-pico-node` header with the sender's instance ID.
 pub(crate) fn push_instance_id(fields: &mut Fields, instance: InstanceId) {
-    fields.push(NODE.as_bytes(), String::as_bytes(&format!("{:016x}", instance.0)));
+    fields.push(NODE_HEADER.as_bytes(), String::as_bytes(&format!("{:016x}", instance.0)));
 }
 
 /// The name of the header in which a node sends its instance ID.
-const NODE: &str = "x-pico-node";
+const NODE_HEADER: &str = "x-pico-node";

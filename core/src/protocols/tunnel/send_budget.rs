@@ -12,20 +12,26 @@ use core::time::Duration;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct SendBudget {
     /// The start of the current throughput measurement period.
-    since: Instant,
+    period_start: Instant,
     /// The number of bytes written to the socket in the current measurement period.
-    taken: u32,
+    bytes_written: u32,
     /// The throughput from the previous measurement, in bytes per period.
-    before: u32,
+    previous_throughput: u32,
     /// The number of bytes written since the socket last blocked, up to [`UNBLOCKED_MAX`].
-    unblocked: u32,
+    bytes_since_blocked: u32,
     /// The [`tick`] since which the outbox has been waiting for the socket.
     waiting_since: u32,
 }
 
 impl SendBudget {
     pub(super) fn new(now: Instant) -> Self {
-        Self { since: now, taken: 0, before: 0, unblocked: UNBLOCKED_MAX, waiting_since: tick(now) }
+        Self {
+            period_start: now,
+            bytes_written: 0,
+            previous_throughput: 0,
+            bytes_since_blocked: UNBLOCKED_MAX,
+            waiting_since: tick(now),
+        }
     }
 
     /// Records that bytes were added to an empty outbox.
@@ -34,27 +40,30 @@ impl SendBudget {
     }
 
     /// Records that `count` bytes were written to the socket.
-    pub(super) fn sent(&mut self, count: usize, now: Instant) {
+    pub(super) fn on_sent(&mut self, count: usize, now: Instant) {
         let count = u32::try_from(count).unwrap_or(u32::MAX);
-        let span = now.since(self.since);
+        let span = now.since(self.period_start);
         if span >= PERIOD {
             let periods = span.as_millis() / PERIOD.as_millis();
-            self.before = self.taken / u32::try_from(periods).unwrap_or(u32::MAX);
-            (self.since, self.taken) = (now, 0);
+            self.previous_throughput =
+                self.bytes_written / u32::try_from(periods).unwrap_or(u32::MAX);
+            (self.period_start, self.bytes_written) = (now, 0);
         }
-        self.taken = self.taken.saturating_add(count);
+        self.bytes_written = self.bytes_written.saturating_add(count);
         if tick(now).wrapping_sub(self.waiting_since) >= BLOCKED_TICKS {
-            self.unblocked = 0;
+            self.bytes_since_blocked = 0;
         }
-        self.unblocked = self.unblocked.saturating_add(count).min(UNBLOCKED_MAX);
+        self.bytes_since_blocked =
+            self.bytes_since_blocked.saturating_add(count).min(UNBLOCKED_MAX);
         self.start_waiting(now);
     }
 
     /// Returns the maximum bytes of body data to queue: a quarter of what the socket accepts in a
     /// measurement period, or of what it has accepted without blocking.
     pub(super) fn limit(&self) -> usize {
-        let accepted = self.taken.max(self.before).max(self.unblocked);
-        varint::narrow(u64::from(accepted / 4)).max(BUDGET_MIN)
+        let accepted =
+            self.bytes_written.max(self.previous_throughput).max(self.bytes_since_blocked);
+        varint::to_usize(u64::from(accepted / 4)).max(BUDGET_MIN)
     }
 }
 

@@ -9,33 +9,33 @@ use crate::protocols::head::Fields;
 /// The `x-pico-shortcut` header. An agent sends it to request a shortcut (a direct tunnel to an
 /// entry node), and a node echoes it to grant one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct ShortcutField {
+pub(crate) struct ShortcutHeader {
     /// The instance ID of the entry node, to which the agent wants a direct tunnel.
-    pub(crate) first: InstanceId,
+    pub(crate) entry_node: InstanceId,
     /// The instance ID of the owning node, which holds the agent's regular tunnel.
-    pub(crate) holder: InstanceId,
+    pub(crate) owning_node: InstanceId,
     /// Whether the owning node may relay (splice) the connection's bytes to the entry node, if the
     /// agent reaches the owning node instead.
-    pub(crate) splice: bool,
+    pub(crate) allows_splice: bool,
 }
 
-impl ShortcutField {
+impl ShortcutHeader {
     /// Parses the shortcut header. Returns `None` if it is missing or malformed.
     pub(crate) fn read(fields: &Fields) -> Option<Self> {
-        let mut words = fields.get(NAME)?.splitn(3, |byte| *byte == b' ');
-        let (first, holder) =
+        let mut words = fields.get(HEADER_NAME)?.splitn(3, |byte| *byte == b' ');
+        let (entry_node, owning_node) =
             (parse_instance_id(words.next()?)?, parse_instance_id(words.next()?)?);
         let splice = words.next();
-        let fits = first != holder && matches!(splice, None | Some(b"splice"));
-        fits.then_some(Self { first, holder, splice: splice.is_some() })
+        let fits = entry_node != owning_node && matches!(splice, None | Some(b"splice"));
+        fits.then_some(Self { entry_node, owning_node, allows_splice: splice.is_some() })
     }
 
     /// Adds the shortcut header to a handshake's headers.
     pub(crate) fn push(self, fields: &mut Fields) {
-        let splice = if self.splice { " splice" } else { "" };
-        let value = format!("{:016x} {:016x}{splice}", self.first.0, self.holder.0);
-        fields.push(NAME.as_bytes(), value.as_bytes());
+        let splice = if self.allows_splice { " splice" } else { "" };
+        let value = format!("{:016x} {:016x}{splice}", self.entry_node.0, self.owning_node.0);
+        fields.push(HEADER_NAME.as_bytes(), value.as_bytes());
     }
 }
 
-const NAME: &str = "x-pico-shortcut";
+const HEADER_NAME: &str = "x-pico-shortcut";

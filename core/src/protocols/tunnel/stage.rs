@@ -32,7 +32,7 @@ pub(crate) enum Dial {
 pub(crate) trait Handshake {
     /// Handles a socket event. A socket failure ends the handshake, and the connection's owner must
     /// handle that failure itself.
-    fn event(&mut self, now: Instant, event: Event);
+    fn on_socket_event(&mut self, now: Instant, event: Event);
 
     /// Fires expired timers.
     fn tick(&mut self, now: Instant);
@@ -49,9 +49,9 @@ pub(crate) trait Handshake {
 
 impl<H: Handshake, T: Copy> Stage<H, T> {
     /// Passes a socket event to the handshake or the open tunnel.
-    pub(crate) fn event(&mut self, now: Instant, event: Event) {
+    pub(crate) fn on_socket_event(&mut self, now: Instant, event: Event) {
         match self {
-            Self::Opening(handshake) => handshake.event(now, event),
+            Self::Opening(handshake) => handshake.on_socket_event(now, event),
             Self::Open(tunnel) => tunnel.handle(now, event.into()),
             Self::Closed => {}
         }
@@ -68,7 +68,7 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
     }
 
     /// Passes an input to the RPC state machine if the tunnel is open.
-    pub(crate) fn rpc(&mut self, now: Instant, input: rpc::Input<T>) {
+    pub(crate) fn handle_rpc_input(&mut self, now: Instant, input: rpc::Input<T>) {
         if let Self::Open(tunnel) = self {
             tunnel.clock.advance(now);
             tunnel.feed(input);
@@ -140,7 +140,7 @@ impl<H: Handshake, T: Copy> Stage<H, T> {
 }
 
 impl Handshake for Dial {
-    fn event(&mut self, now: Instant, event: Event) {
+    fn on_socket_event(&mut self, now: Instant, event: Event) {
         if let Self::Upgrading(handshake) = self {
             handshake.handle(now, event.into());
         }

@@ -1,8 +1,8 @@
 //! The flows of a worker's UDP ports.
 
 use super::framing::WAIT_MAX;
-use super::sources::Sources;
-use super::{Decoder, Loss, Losses, Queue};
+use super::sources::SourceLimits;
+use super::{Decoder, DropCounts, DropReason, Queue};
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -11,15 +11,15 @@ use crate::basics::time::Instant;
 #[derive(Debug)]
 pub struct Flows {
     /// The datagrams that have been dropped. The driver can reset the counts.
-    pub losses: Losses,
+    pub drops: DropCounts,
     open: ConnMap<Box<Flow>>,
     /// The open flows, and those that rest (`None`).
     by_key: BTreeMap<FlowKey, Option<ConnId>>,
     /// The open flows of each port, in the order of eviction.
-    ports: BTreeMap<usize, BTreeSet<Rank>>,
+    ports: BTreeMap<usize, BTreeSet<EvictionRank>>,
     /// The closed flows, which count for their address until the given time.
     closed: VecDeque<(Instant, FlowKey)>,
-    sources: Sources,
+    sources: SourceLimits,
     capacity: usize,
     /// The memory of all queues, and when expired datagrams were last removed from all of them.
     queued: (usize, Instant),
@@ -38,7 +38,7 @@ pub struct FlowKey {
 
 /// What the driver must do about a datagram.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Arrival {
+pub enum ReceiveOutcome {
     /// Nothing: it was dropped, or its flow is already readable.
     Handled,
     /// Read from this flow.
@@ -55,12 +55,12 @@ pub enum Arrival {
 #[derive(Debug)]
 struct Flow {
     key: FlowKey,
-    opened: Instant,
+    opened_at: Instant,
     stage: Stage,
     queue: Queue,
     decoder: Decoder,
     /// The bytes of replies that the client's own datagrams justify.
-    allowance: usize,
+    reply_allowance: usize,
 }
 
 /// The evidence that a client is real, like the states of Linux's connection tracking.
@@ -72,7 +72,7 @@ enum Stage {
     Assured,
 }
 
-type Rank = (Stage, Instant, ConnId);
+type EvictionRank = (Stage, Instant, ConnId);
 
 impl Flows {
     /// The default limit on replies to one address, in bytes per second: 100 Mbit/s.
@@ -81,12 +81,12 @@ impl Flows {
     /// Creates a table for a worker with a limit of `connections`, most of which it leaves to TCP.
     pub fn new(connections: usize, reply_rate: usize) -> Self {
         Self {
-            losses: Losses::default(),
+            drops: DropCounts::default(),
             open: ConnMap::new(),
             by_key: BTreeMap::new(),
             ports: BTreeMap::new(),
             closed: VecDeque::new(),
-            sources: Sources::new(reply_rate),
+            sources: SourceLimits::new(reply_rate),
             capacity: (connections / 4).clamp(1, FLOWS_MAX),
             queued: (0, Instant::ZERO),
         }
@@ -99,24 +99,26 @@ impl Flows {
         key: FlowKey,
         datagram: &[u8],
         issue: impl FnOnce() -> ConnId,
-    ) -> Arrival {
+    ) -> ReceiveOutcome {
         self.forget_closed(now);
         let opened = match self.by_key.get(&key).copied() {
-            Some(Some(conn)) if self.enqueue(now, conn, datagram) => Ok(Arrival::Readable(conn)),
-            Some(Some(_)) => Ok(Arrival::Handled),
-            Some(None) => Err(Loss::Refused),
+            Some(Some(conn)) if self.enqueue(now, conn, datagram) => {
+                Ok(ReceiveOutcome::Readable(conn))
+            }
+            Some(Some(_)) => Ok(ReceiveOutcome::Handled),
+            Some(None) => Err(DropReason::Refused),
             None => self.open(now, key, issue).map(|(conn, evicted)| {
                 self.enqueue(now, conn, datagram);
-                Arrival::Opened { conn, evicted }
+                ReceiveOutcome::Opened { conn, evicted }
             }),
         };
-        opened.inspect_err(|loss| self.losses.add(*loss, 1)).unwrap_or(Arrival::Handled)
+        opened.inspect_err(|loss| self.drops.add(*loss, 1)).unwrap_or(ReceiveOutcome::Handled)
     }
 
     /// Returns the next encoded datagrams of a flow.
     pub fn read(&mut self, now: Instant, conn: ConnId) -> Option<BytesMut> {
         let queue = &mut self.open.get_mut(conn)?.queue;
-        let (before, bytes) = (queue.bytes(), queue.pop(now, &mut self.losses));
+        let (before, bytes) = (queue.bytes(), queue.pop(now, &mut self.drops));
         self.queued.0 -= before - queue.bytes();
         bytes
     }
@@ -131,16 +133,16 @@ impl Flows {
         mut send: impl FnMut(&FlowKey, &[u8]) -> bool,
     ) {
         let Some(flow) = self.open.get_mut(conn) else { return };
-        let Flow { key, stage, decoder, allowance, .. } = &mut **flow;
+        let Flow { key, stage, decoder, reply_allowance, .. } = &mut **flow;
         decoder.push(bytes, |datagram| {
             let size = datagram.len() + HEADER_BYTES;
             let weight = if *stage == Stage::Assured { 1 } else { UNASSURED_WEIGHT };
-            let excess = size.saturating_sub(*allowance) * weight;
+            let excess = size.saturating_sub(*reply_allowance) * weight;
             if excess > 0 && !self.sources.allows_reply(now, key.peer.ip(), excess) {
-                return self.losses.add(Loss::ReplyLimit, 1);
+                return self.drops.add(DropReason::ReplyLimit, 1);
             }
-            *allowance = allowance.saturating_sub(size);
-            self.losses.add(Loss::Socket, u64::from(!send(key, datagram)));
+            *reply_allowance = reply_allowance.saturating_sub(size);
+            self.drops.add(DropReason::Socket, u64::from(!send(key, datagram)));
         });
         flow.advance(conn, Stage::Unanswered, Stage::Answered, &mut self.ports);
     }
@@ -150,17 +152,17 @@ impl Flows {
     pub fn close(&mut self, now: Instant, conn: ConnId) {
         let Some(mut flow) = self.open.remove(conn) else { return };
         self.queued.0 -= flow.queue.bytes();
-        flow.queue.clear(&mut self.losses);
-        let Flow { key, stage, opened, .. } = *flow;
+        flow.queue.clear(&mut self.drops);
+        let Flow { key, stage, opened_at, .. } = *flow;
         if let Some(ranks) = self.ports.get_mut(&key.port) {
-            ranks.remove(&(stage, opened, conn));
+            ranks.remove(&(stage, opened_at, conn));
             if ranks.is_empty() {
                 self.ports.remove(&key.port);
             }
         }
-        if now.since(opened) < REST {
+        if now.since(opened_at) < FAILURE_COOLDOWN {
             self.by_key.insert(key, None);
-            self.closed.push_back((now + REST, key));
+            self.closed.push_back((now + FAILURE_COOLDOWN, key));
             self.forget_closed(now);
         } else {
             self.by_key.remove(&key);
@@ -169,7 +171,7 @@ impl Flows {
     }
 
     /// Iterates over the flows of a port.
-    pub fn of_port(&self, port: usize) -> impl Iterator<Item = ConnId> {
+    pub fn flows_on_port(&self, port: usize) -> impl Iterator<Item = ConnId> {
         self.ports.get(&port).into_iter().flatten().map(|(_, _, conn)| *conn)
     }
 
@@ -178,17 +180,19 @@ impl Flows {
         now: Instant,
         key: FlowKey,
         issue: impl FnOnce() -> ConnId,
-    ) -> Result<(ConnId, Option<ConnId>), Loss> {
+    ) -> Result<(ConnId, Option<ConnId>), DropReason> {
         let is_full = self.open.len() >= self.capacity;
-        let evicted = is_full.then(|| self.victim(key.port).ok_or(Loss::FlowLimit)).transpose()?;
+        let evicted = is_full
+            .then(|| self.eviction_candidate(key.port).ok_or(DropReason::FlowLimit))
+            .transpose()?;
         if !self.sources.acquire(now, key.peer.ip()) {
-            return Err(Loss::FlowLimit);
+            return Err(DropReason::FlowLimit);
         }
         if let Some(conn) = evicted {
             self.close(now, conn);
         }
         let (conn, stage, (queue, decoder)) = (issue(), Stage::Unanswered, Default::default());
-        let flow = Flow { key, opened: now, stage, queue, decoder, allowance: 0 };
+        let flow = Flow { key, opened_at: now, stage, queue, decoder, reply_allowance: 0 };
         self.open.insert(conn, Box::new(flow));
         self.by_key.insert(key, Some(conn));
         self.ports.entry(key.port).or_default().insert((stage, now, conn));
@@ -197,7 +201,7 @@ impl Flows {
 
     /// Chooses the flow that makes room for a new one on `port`. The port with the most flows gives
     /// one up, so that a flood on one port cannot harm another tenant.
-    fn victim(&self, port: usize) -> Option<ConnId> {
+    fn eviction_candidate(&self, port: usize) -> Option<ConnId> {
         let own = self.ports.get(&port);
         let largest = self.ports.values().max_by_key(|ranks| ranks.len())?;
         if largest.len() > own.map_or(0, BTreeSet::len) + 1 {
@@ -209,20 +213,20 @@ impl Flows {
     /// Queues a datagram, and returns whether the flow had nothing to read before.
     fn enqueue(&mut self, now: Instant, conn: ConnId, datagram: &[u8]) -> bool {
         if self.queued.0 >= QUEUED_BYTES_MAX && now.since(self.queued.1) > WAIT_MAX {
-            self.open.values_mut().for_each(|flow| flow.queue.expire(now, &mut self.losses));
+            self.open.values_mut().for_each(|flow| flow.queue.expire(now, &mut self.drops));
             self.queued = (self.open.iter().map(|(_, flow)| flow.queue.bytes()).sum(), now);
         }
         let Some(flow) = self.open.get_mut(conn) else { return false };
         flow.advance(conn, Stage::Answered, Stage::Assured, &mut self.ports);
         let earned = (datagram.len() + HEADER_BYTES) * AMPLIFICATION;
-        flow.allowance = (flow.allowance + earned).min(ALLOWANCE_MAX);
+        flow.reply_allowance = (flow.reply_allowance + earned).min(ALLOWANCE_MAX);
         let before = flow.queue.bytes();
         // A flow that keeps up is not affected by the backlog of others.
         if self.queued.0 >= QUEUED_BYTES_MAX && before + datagram.len() > SMALL_QUEUE_BYTES {
-            self.losses.add(Loss::Congestion, 1);
+            self.drops.add(DropReason::Congestion, 1);
             return false;
         }
-        flow.queue.push(now, datagram, &mut self.losses);
+        flow.queue.push(now, datagram, &mut self.drops);
         self.queued.0 = self.queued.0 + flow.queue.bytes() - before;
         before == 0
     }
@@ -243,13 +247,13 @@ impl Flow {
         conn: ConnId,
         from: Stage,
         to: Stage,
-        ports: &mut BTreeMap<usize, BTreeSet<Rank>>,
+        ports: &mut BTreeMap<usize, BTreeSet<EvictionRank>>,
     ) {
         if self.stage == from
             && let Some(ranks) = ports.get_mut(&self.key.port)
         {
-            ranks.remove(&(from, self.opened, conn));
-            ranks.insert((to, self.opened, conn));
+            ranks.remove(&(from, self.opened_at, conn));
+            ranks.insert((to, self.opened_at, conn));
             self.stage = to;
         }
     }
@@ -261,7 +265,7 @@ const FLOWS_MAX: usize = 8_192;
 const QUEUED_BYTES_MAX: usize = 32 << 20;
 const SMALL_QUEUE_BYTES: usize = 4 * 1024;
 /// The lifetime below which a flow counts as failed, and the time for which it then rests.
-const REST: Duration = Duration::from_millis(500);
+const FAILURE_COOLDOWN: Duration = Duration::from_millis(500);
 /// The factor by which replies may exceed requests without a rate limit (RFC 9000, section 8.1).
 const AMPLIFICATION: usize = 3;
 /// The largest allowance, which covers a burst of replies but not a stream.

@@ -1,6 +1,6 @@
 //! Datagrams in a byte stream, each after its length as a 16-bit big-endian number.
 
-use super::{Loss, Losses};
+use super::{DropCounts, DropReason};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
@@ -21,10 +21,10 @@ struct Batch {
 
 impl Queue {
     /// Appends a datagram, or drops it if the queue is full.
-    pub fn push(&mut self, now: Instant, datagram: &[u8], losses: &mut Losses) {
+    pub fn push(&mut self, now: Instant, datagram: &[u8], losses: &mut DropCounts) {
         self.expire(now, losses);
         let length = u16::try_from(datagram.len()).ok().filter(|_| self.bytes < QUEUE_BYTES);
-        let Some(length) = length else { return losses.add(Loss::Congestion, 1) };
+        let Some(length) = length else { return losses.add(DropReason::Congestion, 1) };
         let size = PREFIX_BYTES + datagram.len();
         if self.batches.back().is_none_or(|it| it.arrived != now || it.bytes.len() >= BATCH_BYTES) {
             self.bytes += BATCH_OVERHEAD;
@@ -41,7 +41,7 @@ impl Queue {
     }
 
     /// Removes the oldest datagrams that have not waited too long.
-    pub fn pop(&mut self, now: Instant, losses: &mut Losses) -> Option<BytesMut> {
+    pub fn pop(&mut self, now: Instant, losses: &mut DropCounts) -> Option<BytesMut> {
         self.expire(now, losses);
         let batch = self.pop_batch();
         if batch.is_none() {
@@ -51,9 +51,9 @@ impl Queue {
     }
 
     /// Drops all datagrams, because their flow has ended.
-    pub fn clear(&mut self, losses: &mut Losses) {
+    pub fn clear(&mut self, losses: &mut DropCounts) {
         while let Some(batch) = self.pop_batch() {
-            losses.add(Loss::Refused, batch.count);
+            losses.add(DropReason::Refused, batch.count);
         }
     }
 
@@ -63,9 +63,9 @@ impl Queue {
     }
 
     /// Drops the datagrams that have waited too long.
-    pub(super) fn expire(&mut self, now: Instant, losses: &mut Losses) {
+    pub(super) fn expire(&mut self, now: Instant, losses: &mut DropCounts) {
         while self.batches.front().is_some_and(|it| now.since(it.arrived) > WAIT_MAX) {
-            losses.add(Loss::Congestion, self.pop_batch().map_or(0, |it| it.count));
+            losses.add(DropReason::Congestion, self.pop_batch().map_or(0, |it| it.count));
         }
     }
 

@@ -8,7 +8,7 @@ mod flows;
 mod framing;
 mod sources;
 
-pub use flows::{Arrival, FlowKey, Flows};
+pub use flows::{FlowKey, Flows, ReceiveOutcome};
 pub use framing::{Decoder, Queue};
 
 use core::time::Duration;
@@ -25,7 +25,7 @@ pub(crate) const BACKLOG_BYTES: usize = 32 * 1024;
 
 /// Why a datagram was dropped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Loss {
+pub enum DropReason {
     /// The tunnel could not carry it in time.
     Congestion,
     /// It would have started a flow beyond a limit.
@@ -38,25 +38,25 @@ pub enum Loss {
     Socket,
 }
 
-/// The number of dropped datagrams, in the order of [`Loss::NAMES`].
+/// The number of dropped datagrams, in the order of [`DropReason::NAMES`].
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
-pub struct Losses(pub [u64; Loss::NAMES.len()]);
+pub struct DropCounts(pub [u64; DropReason::NAMES.len()]);
 
-impl Loss {
+impl DropReason {
     /// The names of the variants in metrics.
     pub const NAMES: [&str; 5] = ["congestion", "flow_limit", "refused", "reply_limit", "socket"];
 }
 
-impl Losses {
+impl DropCounts {
     /// Counts dropped datagrams.
-    pub const fn add(&mut self, loss: Loss, count: u64) {
+    pub const fn add(&mut self, loss: DropReason, count: u64) {
         let [congestion, flow_limit, refused, reply_limit, socket] = &mut self.0;
         *match loss {
-            Loss::Congestion => congestion,
-            Loss::FlowLimit => flow_limit,
-            Loss::Refused => refused,
-            Loss::ReplyLimit => reply_limit,
-            Loss::Socket => socket,
+            DropReason::Congestion => congestion,
+            DropReason::FlowLimit => flow_limit,
+            DropReason::Refused => refused,
+            DropReason::ReplyLimit => reply_limit,
+            DropReason::Socket => socket,
         } += count;
     }
 }

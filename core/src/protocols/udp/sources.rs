@@ -2,12 +2,12 @@
 
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use core::net::Ipv6Addr;
 
 /// The limits of the addresses that have flows.
 #[derive(Debug)]
-pub(super) struct Sources {
+pub(super) struct SourceLimits {
     all: BTreeMap<IpAddr, Source>,
     /// The bytes per second that an address may receive beyond a flow's allowance.
     reply_rate: u64,
@@ -16,17 +16,17 @@ pub(super) struct Sources {
 #[derive(Default, Debug)]
 struct Source {
     flows: usize,
-    new_flows: Bucket,
-    replies: Bucket,
+    new_flows: TokenBucket,
+    replies: TokenBucket,
 }
 
 /// A token bucket that holds one second, stored as the time at which it is full again (GCRA).
 #[derive(Default, Debug)]
-struct Bucket(Instant);
+struct TokenBucket(Instant);
 
-impl Sources {
+impl SourceLimits {
     pub(super) fn new(reply_rate: usize) -> Self {
-        Self { all: BTreeMap::new(), reply_rate: wide(reply_rate).max(1) }
+        Self { all: BTreeMap::new(), reply_rate: to_u64(reply_rate).max(1) }
     }
 
     /// Adds a flow, unless its address starts too many.
@@ -49,12 +49,12 @@ impl Sources {
 
     /// Returns whether an address may receive `bytes` more now, and counts them if so.
     pub(super) fn allows_reply(&mut self, now: Instant, address: IpAddr, bytes: usize) -> bool {
-        let cost = Duration::from_nanos(wide(bytes) * 1_000_000_000 / self.reply_rate);
+        let cost = Duration::from_nanos(to_u64(bytes) * 1_000_000_000 / self.reply_rate);
         self.all.get_mut(&network(address)).is_some_and(|it| it.replies.take(now, cost))
     }
 }
 
-impl Bucket {
+impl TokenBucket {
     /// Takes `cost` unless the bucket is empty. Going into debt lets any size pass at any rate.
     fn take(&mut self, now: Instant, cost: Duration) -> bool {
         let has_tokens = self.0.since(now) < Duration::from_secs(1);

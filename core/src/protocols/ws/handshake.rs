@@ -64,16 +64,17 @@ pub(crate) fn check_with(key: &str, head: &ResponseHead, subprotocol: &str) -> R
         return Err(refusal(head.status));
     }
     let fields = &head.fields;
-    let upgraded = fields.only("upgrade").is_some_and(|v| v.eq_ignore_ascii_case(b"websocket"));
+    let upgraded =
+        fields.single_value("upgrade").is_some_and(|v| v.eq_ignore_ascii_case(b"websocket"));
     let accepted = fields
-        .only("sec-websocket-accept")
+        .single_value("sec-websocket-accept")
         .is_some_and(|accept| accept == codec::accept_key(key.as_bytes()).as_bytes());
     // The client offers no extensions, so the server must not select any (section 4.1, step 5).
     let extended = fields.get("sec-websocket-extensions").is_some();
     if !upgraded || !accepted || extended {
         return Err(Reason::BadResponse);
     }
-    match fields.only("sec-websocket-protocol") {
+    match fields.single_value("sec-websocket-protocol") {
         Some(chosen) if chosen == subprotocol.as_bytes() => Ok(()),
         _ => Err(Reason::VersionMismatch),
     }
@@ -96,9 +97,9 @@ pub(crate) fn respond_with(head: &RequestHead, subprotocol: &str) -> Result<Resp
         .flat_map(elements)
         .any(|protocol| protocol == subprotocol.as_bytes());
     let asked = fields.has_token("upgrade", "websocket")
-        && fields.only("sec-websocket-version") == Some(VERSION)
+        && fields.single_value("sec-websocket-version") == Some(VERSION)
         && offered;
-    let key = fields.only("sec-websocket-key").filter(|key| is_key(key));
+    let key = fields.single_value("sec-websocket-key").filter(|key| is_key(key));
     let key = key.filter(|_| asked).ok_or(Reason::UpgradeRequired)?;
     let mut answer = Fields::with_capacity(3, 128);
     answer.push(b"Upgrade", b"websocket");

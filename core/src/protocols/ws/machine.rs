@@ -25,7 +25,7 @@ pub struct Machine {
     /// so that the caller can close the connection before later frames are processed.
     input: BytesMut,
     /// Whether the reader may produce another event, which is possible even if `input` is empty.
-    more: bool,
+    may_have_event: bool,
     /// The source of masking keys for a client, or `None` for a server.
     masks: Option<Box<MaskingKeys>>,
     stage: Stage,
@@ -41,16 +41,16 @@ enum Stage {
     /// Messages can be sent and received.
     Open {
         /// The write timeout's deadline, while the outbox has unsent bytes.
-        stalled: Option<Instant>,
+        write_deadline: Option<Instant>,
     },
-    /// This side sent a Close frame and waits for the peer's until the deadline `until`. Each write
-    /// to the socket restarts that timeout, whose length is `span`.
-    Closing { until: Instant, span: Duration },
-    /// Both sides sent a Close frame, or the peer violated the protocol. Up to `left` incoming
+    /// This side sent a Close frame and waits for the peer's until the deadline `deadline`. Each
+    /// write to the socket restarts that timeout, whose length is `timeout`.
+    Closing { deadline: Instant, timeout: Duration },
+    /// Both sides sent a Close frame, or the peer violated the protocol. Up to `remaining` incoming
     /// bytes are read and discarded, so that a TCP reset does not destroy this side's Close frame.
-    Lingering { until: Instant, reason: Reason, left: usize },
+    Lingering { deadline: Instant, reason: Reason, remaining: usize },
     /// Reading has stopped, and the remaining bytes in the outbox are being sent.
-    Flushing { until: Instant, reason: Reason },
+    Flushing { deadline: Instant, reason: Reason },
     /// The connection is closed.
     Closed,
 }
@@ -65,9 +65,9 @@ impl Machine {
             actions: VecDeque::new(),
             reader: Reader::new(!client),
             input: BytesMut::new(),
-            more: false,
+            may_have_event: false,
             masks: client.then(|| Box::new(MaskingKeys::new(seed.fork("ws masks")))),
-            stage: Stage::Open { stalled: None },
+            stage: Stage::Open { write_deadline: None },
             pending_ping: None,
             clock: Monotonic::default(),
             limits,
@@ -82,10 +82,10 @@ impl Machine {
         machine
     }
 
-    fn received(&mut self, bytes: BytesMut) {
+    fn on_received(&mut self, bytes: BytesMut) {
         self.read_all();
         self.input = bytes;
-        self.more = true;
+        self.may_have_event = true;
         self.read();
     }
 
@@ -100,33 +100,33 @@ impl Machine {
 
     /// Parses and handles one event. Returns `true` if more events may follow.
     fn read_one(&mut self) -> bool {
-        if !self.more {
+        if !self.may_have_event {
             return false;
         }
-        if self.stage.reads() {
+        if self.stage.is_reading() {
             match self.reader.next(&mut self.input) {
-                Ok(Some(event)) => self.event(event),
-                Ok(None) => self.more = false,
+                Ok(Some(event)) => self.handle_event(event),
+                Ok(None) => self.may_have_event = false,
                 Err(reason) => self.fail(reason),
             }
         } else {
-            self.more = false;
+            self.may_have_event = false;
             self.discard(self.input.len());
         }
-        if !self.more {
+        if !self.may_have_event {
             self.input = BytesMut::new();
         }
-        self.more
+        self.may_have_event
     }
 
-    fn event(&mut self, event: Event) {
+    fn handle_event(&mut self, event: Event) {
         match event {
             Event::Action(action) => self.actions.push_back(action),
             Event::Ping(payload) => {
                 self.pending_ping = Some(Box::new(payload));
                 self.send_pong();
             }
-            Event::Close(body) => self.peer_closed(&body),
+            Event::Close(body) => self.on_peer_close(&body),
         }
     }
 
@@ -137,11 +137,11 @@ impl Machine {
             && self.outbox.len() <= self.limits.outbox_bytes
             && let Some(payload) = self.pending_ping.take()
         {
-            self.control(Control::Pong, *payload);
+            self.send_control(Control::Pong, *payload);
         }
     }
 
-    fn peer_closed(&mut self, body: &[u8]) {
+    fn on_peer_close(&mut self, body: &[u8]) {
         let close = match close::read(body) {
             Ok(close) => close,
             Err(reason) => return self.fail(reason),
@@ -163,44 +163,46 @@ impl Machine {
 
     /// Sends a Close frame with `body`, unless one was already sent, and starts discarding input.
     fn linger(&mut self, body: BytesMut, reason: Reason) {
-        let mut until = self.close_deadline();
-        if let Stage::Closing { until: started, .. } = self.stage {
-            until = started;
+        let mut deadline = self.close_deadline();
+        if let Stage::Closing { deadline: started, .. } = self.stage {
+            deadline = started;
         } else {
-            self.control(Control::Close, body);
+            self.send_control(Control::Close, body);
         }
-        self.stage = Stage::Lingering { until, reason, left: self.limits.linger_bytes };
+        self.stage = Stage::Lingering { deadline, reason, remaining: self.limits.linger_bytes };
         self.pending_ping = None;
     }
 
     fn discard(&mut self, count: usize) {
-        if let Stage::Lingering { until, reason, left } = self.stage {
-            self.stage = match left.checked_sub(count) {
-                Some(left) => Stage::Lingering { until, reason, left },
-                None => Stage::Flushing { until, reason },
+        if let Stage::Lingering { deadline, reason, remaining } = self.stage {
+            self.stage = match remaining.checked_sub(count) {
+                Some(remaining) => Stage::Lingering { deadline, reason, remaining },
+                None => Stage::Flushing { deadline, reason },
             };
             self.end_when_flushed();
         }
     }
 
-    fn eof(&mut self) {
+    fn on_eof(&mut self) {
         match self.stage {
             Stage::Open { .. } | Stage::Closing { .. } => self.end(Reason::ConnectionLost),
-            Stage::Lingering { until, reason, .. } => {
-                self.stage = Stage::Flushing { until, reason };
+            Stage::Lingering { deadline, reason, .. } => {
+                self.stage = Stage::Flushing { deadline, reason };
                 self.end_when_flushed();
             }
             Stage::Flushing { .. } | Stage::Closed => {}
         }
     }
 
-    fn sent(&mut self, count: usize) {
+    fn on_sent(&mut self, count: usize) {
         Buf::advance(&mut self.outbox, count);
         match &mut self.stage {
-            Stage::Open { stalled } if count > 0 => *stalled = None,
+            Stage::Open { write_deadline } if count > 0 => *write_deadline = None,
             // Extend the deadline: the peer cannot reply until it has read the data before the
             // Close frame.
-            Stage::Closing { until, span } if count > 0 => *until = self.clock.now() + *span,
+            Stage::Closing { deadline, timeout } if count > 0 => {
+                *deadline = self.clock.now() + *timeout
+            }
             Stage::Open { .. }
             | Stage::Closing { .. }
             | Stage::Lingering { .. }
@@ -211,12 +213,17 @@ impl Machine {
         self.end_when_flushed();
     }
 
-    fn control(&mut self, frame: Control, payload: BytesMut) {
-        self.frame(Opcode::Control(frame), payload.len(), [payload]);
+    fn send_control(&mut self, frame: Control, payload: BytesMut) {
+        self.send_frame(Opcode::Control(frame), payload.len(), [payload]);
     }
 
     /// Sends one unfragmented frame whose `len`-byte payload consists of the given segments.
-    fn frame(&mut self, opcode: Opcode, len: usize, payload: impl IntoIterator<Item = BytesMut>) {
+    fn send_frame(
+        &mut self,
+        opcode: Opcode,
+        len: usize,
+        payload: impl IntoIterator<Item = BytesMut>,
+    ) {
         // Use a new masking key per frame, which the payload's author cannot predict (section 5.3).
         let mut key = self.masks.as_mut().map(|masks| masks.next());
         let len = u64::try_from(len).expect("a message is shorter than 2^63 bytes");
@@ -244,23 +251,23 @@ impl Machine {
 
     /// Starts the write timeout if the outbox has unsent bytes, and stops it otherwise.
     fn update_write_timeout(&mut self) {
-        if let Stage::Open { stalled } = &mut self.stage {
-            *stalled = if self.outbox.is_empty() {
+        if let Stage::Open { write_deadline } = &mut self.stage {
+            *write_deadline = if self.outbox.is_empty() {
                 None
             } else {
-                stalled.or(Some(self.clock.now() + self.limits.tunnel_write_timeout))
+                write_deadline.or(Some(self.clock.now() + self.limits.tunnel_write_timeout))
             };
         }
     }
 
     /// Returns `true` if a tick at `now` would close the connection because writes have stalled.
     pub(crate) fn write_times_out(&self, now: Instant) -> bool {
-        matches!(self.stage, Stage::Open { stalled: Some(due) } if due <= now)
+        matches!(self.stage, Stage::Open { write_deadline: Some(due) } if due <= now)
     }
 
     /// Restarts the write timeout, if it is running.
     pub(crate) fn restart_write_timeout(&mut self, now: Instant) {
-        if let Stage::Open { stalled: Some(due) } = &mut self.stage {
+        if let Stage::Open { write_deadline: Some(due) } = &mut self.stage {
             *due = now + self.limits.tunnel_write_timeout;
         }
     }
@@ -269,22 +276,22 @@ impl Machine {
     /// duration `more`.
     pub(crate) fn close(&mut self, now: Instant, reason: Reason, more: Duration) {
         if self.stage.is_open() {
-            self.control(Control::Close, close::body(reason));
+            self.send_control(Control::Close, close::body(reason));
             self.pending_ping = None;
-            let span = self.limits.linger_timeout.saturating_add(more);
-            self.stage = Stage::Closing { until: self.clock.advance(now) + span, span };
+            let timeout = self.limits.linger_timeout.saturating_add(more);
+            self.stage = Stage::Closing { deadline: self.clock.advance(now) + timeout, timeout };
         }
     }
 
     /// Sends a message like [`Input::Message`], but from a single buffer.
     pub(crate) fn send(&mut self, kind: Kind, payload: BytesMut) {
         if self.stage.is_open() {
-            self.frame(Opcode::Data(kind), payload.len(), [payload]);
+            self.send_frame(Opcode::Data(kind), payload.len(), [payload]);
         }
     }
 
     /// Returns `true` if a Pong is deferred because the outbox is full.
-    pub(crate) const fn owes_pong(&self) -> bool {
+    pub(crate) const fn has_pending_pong(&self) -> bool {
         self.pending_ping.is_some()
     }
 
@@ -319,17 +326,17 @@ impl Stage {
     }
 
     /// Returns `true` if incoming frames are still processed in this state.
-    fn reads(self) -> bool {
+    fn is_reading(self) -> bool {
         matches!(self, Self::Open { .. } | Self::Closing { .. })
     }
 
     /// Returns this state's deadline, and the reason with which the connection closes at that time.
-    fn end(self) -> Option<(Instant, Reason)> {
+    fn timeout(self) -> Option<(Instant, Reason)> {
         match self {
-            Self::Open { stalled } => stalled.map(|at| (at, Reason::WriteTimeout)),
-            Self::Closing { until, .. } => Some((until, Reason::ConnectionLost)),
-            Self::Lingering { until, reason, .. } | Self::Flushing { until, reason } => {
-                Some((until, reason))
+            Self::Open { write_deadline } => write_deadline.map(|at| (at, Reason::WriteTimeout)),
+            Self::Closing { deadline, .. } => Some((deadline, Reason::ConnectionLost)),
+            Self::Lingering { deadline, reason, .. } | Self::Flushing { deadline, reason } => {
+                Some((deadline, reason))
             }
             Self::Closed => None,
         }
@@ -346,26 +353,26 @@ impl crate::Machine for Machine {
             return;
         }
         match input {
-            Input::Received(bytes) => self.received(bytes),
+            Input::Received(bytes) => self.on_received(bytes),
             Input::Eof => {
                 self.read_all();
-                self.eof();
+                self.on_eof();
             }
-            Input::Sent(count) => self.sent(count),
+            Input::Sent(count) => self.on_sent(count),
             Input::Ping(payload) => {
                 assert!(
                     payload.len() <= codec::CONTROL_MAX,
                     "a Ping payload must not exceed 125 bytes"
                 );
                 if self.stage.is_open() {
-                    self.control(Control::Ping, payload);
+                    self.send_control(Control::Ping, payload);
                 }
             }
             Input::Message { .. } if !self.stage.is_open() => {}
             Input::Message { kind, mut payload } => {
                 let len = payload.len();
                 let segments = core::iter::from_fn(|| Outbox::take(&mut payload));
-                self.frame(Opcode::Data(kind), len, segments);
+                self.send_frame(Opcode::Data(kind), len, segments);
             }
             Input::Close(reason) => self.close(now, reason, Duration::ZERO),
         }
@@ -374,7 +381,7 @@ impl crate::Machine for Machine {
 
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
-        if let Some((at, reason)) = self.stage.end()
+        if let Some((at, reason)) = self.stage.timeout()
             && at <= now
         {
             self.end(reason);
@@ -382,7 +389,7 @@ impl crate::Machine for Machine {
     }
 
     fn poll(&mut self) -> Option<Action> {
-        if self.more && self.actions.is_empty() {
+        if self.may_have_event && self.actions.is_empty() {
             self.read();
             self.update_write_timeout();
         }
@@ -391,7 +398,7 @@ impl crate::Machine for Machine {
     }
 
     fn deadline(&self) -> Option<Instant> {
-        self.stage.end().map(|(at, _)| at)
+        self.stage.timeout().map(|(at, _)| at)
     }
 }
 

@@ -1,7 +1,7 @@
 //! The WebSocket frame parser, which unmasks payloads and tracks fragmented messages.
 
 use super::codec::{self, Control, HEADER_MAX, Header, Key, Opcode};
-use super::utf8::Utf8;
+use super::utf8::Utf8Validator;
 use super::{Action, Kind};
 use crate::basics::outbox::split_front;
 use crate::basics::reason::Reason;
@@ -26,23 +26,23 @@ pub(super) struct Reader {
     masked: bool,
     /// Whether text messages are accepted. If not, a text frame's header is an error.
     pub(super) accepts_text: bool,
-    reading: Reading,
+    state: ReadState,
     /// The type of the data message in progress, from its first frame to its last.
     message: Option<Kind>,
     /// The UTF-8 validator for the text message in progress.
-    text: Utf8,
+    text: Utf8Validator,
     /// A partially received frame header or control payload.
     partial: BytesMut,
 }
 
 /// The part of a frame that the parser expects next.
 #[derive(Clone, Copy, Default, Debug)]
-enum Reading {
+enum ReadState {
     #[default]
     Header,
     Data {
         kind: Kind,
-        left: u64,
+        remaining: u64,
         /// The masking key, rotated to line up with the next payload byte.
         key: Option<Key>,
         fin: bool,
@@ -67,42 +67,42 @@ impl Reader {
     /// again.
     pub(super) fn next(&mut self, bytes: &mut BytesMut) -> Result<Option<Event>, Reason> {
         loop {
-            match self.reading {
-                Reading::Header if bytes.is_empty() => return Ok(None),
-                Reading::Header => {
-                    let Some(header) = self.header(bytes)? else { return Ok(None) };
-                    self.reading = self.begin(header)?;
+            match self.state {
+                ReadState::Header if bytes.is_empty() => return Ok(None),
+                ReadState::Header => {
+                    let Some(header) = self.read_header(bytes)? else { return Ok(None) };
+                    self.state = self.begin_frame(header)?;
                 }
-                Reading::Data { kind, left: 0, fin, .. } => {
-                    self.reading = Reading::Header;
+                ReadState::Data { kind, remaining: 0, fin, .. } => {
+                    self.state = ReadState::Header;
                     if fin {
-                        return self.end(kind).map(Some);
+                        return self.end_message(kind).map(Some);
                     }
                 }
-                Reading::Data { kind, left, key, fin } => {
+                ReadState::Data { kind, remaining, key, fin } => {
                     if bytes.is_empty() {
                         return Ok(None);
                     }
-                    let piece = self.piece(bytes, kind, left, key, fin);
+                    let piece = self.read_payload(bytes, kind, remaining, key, fin);
                     if !piece.is_empty() {
                         return Ok(Some(Event::Action(Action::Piece { kind, bytes: piece })));
                     }
                 }
-                Reading::Control { frame, len, key } => {
+                ReadState::Control { frame, len, key } => {
                     self.buffer(bytes, len);
                     if self.partial.len() < len {
                         return Ok(None);
                     }
-                    self.reading = Reading::Header;
-                    return Ok(Some(self.control(frame, key)));
+                    self.state = ReadState::Header;
+                    return Ok(Some(self.finish_control_frame(frame, key)));
                 }
-                Reading::Refused(reason) => return Err(reason),
+                ReadState::Refused(reason) => return Err(reason),
             }
         }
     }
 
     /// Returns the next frame header once it is complete.
-    fn header(&mut self, bytes: &mut BytesMut) -> Result<Option<Header>, Reason> {
+    fn read_header(&mut self, bytes: &mut BytesMut) -> Result<Option<Header>, Reason> {
         let before = self.partial.len();
         if before == 0 {
             if let Some((used, header)) = codec::parse(bytes) {
@@ -133,7 +133,7 @@ impl Reader {
 
     /// Validates a frame header against the masking and fragmentation rules, and returns the parser
     /// state for its payload.
-    fn begin(&mut self, header: Header) -> Result<Reading, Reason> {
+    fn begin_frame(&mut self, header: Header) -> Result<ReadState, Reason> {
         let Header { opcode, fin, len, key } = header;
         if key.is_some() != self.masked {
             return Err(Reason::ProtocolError);
@@ -148,16 +148,16 @@ impl Reader {
             }
             (Opcode::Control(frame), _) => {
                 let len = usize::try_from(len).expect("the codec rejects oversized control frames");
-                return Ok(Reading::Control { frame, len, key });
+                return Ok(ReadState::Control { frame, len, key });
             }
         };
         self.message = Some(kind);
-        Ok(Reading::Data { kind, left: len, key, fin })
+        Ok(ReadState::Data { kind, remaining: len, key, fin })
     }
 
     /// Splits off and unmasks the available part of a data frame's payload. Text is cut before the
     /// first invalid UTF-8 byte, so the result may be empty.
-    fn piece(
+    fn read_payload(
         &mut self,
         bytes: &mut BytesMut,
         kind: Kind,
@@ -172,17 +172,17 @@ impl Reader {
             Kind::Text => self.text.validate(clear),
             Kind::Binary => most,
         };
-        self.reading = if good < most {
-            Reading::Refused(Reason::BadText)
+        self.state = if good < most {
+            ReadState::Refused(Reason::BadText)
         } else {
             let taken = u64::try_from(most).expect("a buffer is shorter than 2^64 bytes");
-            Reading::Data { kind, left: left - taken, key, fin }
+            ReadState::Data { kind, remaining: left - taken, key, fin }
         };
         split_front(bytes, good)
     }
 
     /// Ends the current message. Fails if a text message ends inside a UTF-8 sequence.
-    fn end(&mut self, kind: Kind) -> Result<Event, Reason> {
+    fn end_message(&mut self, kind: Kind) -> Result<Event, Reason> {
         self.message = None;
         if !self.text.is_complete() {
             return Err(Reason::BadText);
@@ -191,7 +191,7 @@ impl Reader {
     }
 
     /// Unmasks the buffered payload of a complete control frame and returns its event.
-    fn control(&mut self, frame: Control, key: Option<Key>) -> Event {
+    fn finish_control_frame(&mut self, frame: Control, key: Option<Key>) -> Event {
         let mut payload = core::mem::take(&mut self.partial);
         if let Some(key) = key {
             codec::mask(&mut payload, key);

@@ -2,13 +2,13 @@
 
 /// A streaming UTF-8 validator, which buffers a character that is split across chunks.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Utf8 {
+pub(super) struct Utf8Validator {
     /// The bytes of an incomplete character.
     partial: [u8; 4],
     len: u8,
 }
 
-impl Utf8 {
+impl Utf8Validator {
     /// Validates the next chunk. Returns its length if it is valid so far, or else the offset of
     /// the first byte that cannot continue valid UTF-8.
     pub(super) fn validate(&mut self, bytes: &[u8]) -> usize {
@@ -22,7 +22,7 @@ impl Utf8 {
                 };
             }
             let Some(byte) = bytes.get(good) else { return good };
-            if !self.step(*byte) {
+            if !self.push_byte(*byte) {
                 return good;
             }
             good += 1;
@@ -35,7 +35,7 @@ impl Utf8 {
     }
 
     /// Adds one byte to the current character. Returns `false` if the byte is invalid there.
-    fn step(&mut self, byte: u8) -> bool {
+    fn push_byte(&mut self, byte: u8) -> bool {
         let end = usize::from(self.len);
         *self.partial.get_mut(end).expect("a UTF-8 character has at most four bytes") = byte;
         match core::str::from_utf8(self.partial.get(..=end).unwrap_or_default()) {

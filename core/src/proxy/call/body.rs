@@ -245,7 +245,7 @@ mod tests {
     fn passing_a_chunk_directly_is_equivalent_to_queueing_it() {
         for seed in 0..200 {
             let mut rng = crate::Seed::from_u64(seed).into_rng();
-            let mut few = || crate::basics::varint::narrow(rng.below(4));
+            let mut few = || crate::basics::varint::to_usize(rng.below(4));
             let [mut one, mut other] = [(); 2].map(|()| Body::new(false, (seed < 50).then_some(4)));
             for byte in 0..=5 {
                 let (credit, piece) = (few(), BytesMut::from(&[byte; 3][..few()]));

@@ -23,7 +23,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::framing;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -275,7 +275,7 @@ impl Call {
             }
             StreamEvent::Data { bytes, end } => {
                 let record = &mut self.record;
-                let taken = wide(bytes.len());
+                let taken = to_u64(bytes.len());
                 record.bytes_in = record.bytes_in.saturating_add(taken);
                 if !self.upgrade && self.response <= Response::Interim {
                     self.trail.uploaded = now;
@@ -329,7 +329,7 @@ impl Call {
         self.due = None;
         self.record.respond(now, status);
         self.record.reason = reason;
-        self.record.bytes_out = wide(body);
+        self.record.bytes_out = to_u64(body);
     }
 
     /// Returns whether the call is in flight at a target.
@@ -406,7 +406,7 @@ impl Call {
     pub(crate) fn outlives_callee(&self, reset: Reset) -> bool {
         let has_ended = self.response == Response::Ended || self.download.has_ended();
         let is_raw = self.record.status == 101 && !self.record.is_resumable;
-        is_raw && has_ended && tcp::is_departure(reset.reason)
+        is_raw && has_ended && tcp::is_callee_disconnect(reset.reason)
     }
 
     /// Returns the request body and the response body of a call that another node has forwarded.

@@ -4,7 +4,7 @@ use super::{Action, Body, Call, Caller, Response, Stage, length, should_forward_
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::handshake::Grant;
@@ -24,7 +24,7 @@ impl Call {
         out: &mut VecDeque<Action>,
     ) {
         let Stage::Live(target) = self.stage else { return };
-        let came = wide(length(&event));
+        let came = to_u64(length(&event));
         self.record.bytes_out = self.record.bytes_out.saturating_add(came);
         self.moved(came, out);
         match event {

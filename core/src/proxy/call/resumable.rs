@@ -5,7 +5,7 @@ use super::{Action, Call, Caller, Stage};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::record::Summary;
 use crate::protocols::rpc::{Reset, StreamEvent};
@@ -14,13 +14,14 @@ use crate::routing::{FailedAttempt, Failure};
 impl Call {
     /// Corrects the statistics for `length` bytes of records from the caller.
     pub(crate) fn count_caller_records(&mut self, length: usize, summary: Summary) {
-        self.record.bytes_in = self.record.bytes_in.saturating_sub(wide(length - summary.payload));
+        self.record.bytes_in =
+            self.record.bytes_in.saturating_sub(to_u64(length - summary.payload));
     }
 
     /// Corrects the statistics for `length` bytes of records from the callee.
     pub(crate) fn count_callee_records(&mut self, now: Instant, length: usize, summary: Summary) {
         self.record.bytes_out =
-            self.record.bytes_out.saturating_sub(wide(length - summary.payload));
+            self.record.bytes_out.saturating_sub(to_u64(length - summary.payload));
         self.trail.has_fin |= summary.fin;
         if summary.reset {
             self.trail.reset_attempt(now, Reason::ServiceReset);

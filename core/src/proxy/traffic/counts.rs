@@ -3,7 +3,7 @@
 use super::{Cause, Sample};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::{self, Cursor, narrow, wide};
+use crate::basics::varint::{self, Cursor, to_u64, to_usize};
 use serde::{Deserialize, Serialize};
 
 /// The number, outcomes, latencies and bytes of a set of requests.
@@ -43,16 +43,16 @@ impl Counts {
     /// Appends the nonzero counters to `out`, as pairs of variable-length integers.
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
         for (at, value) in self.nonzero() {
-            varint::put(out, wide(at));
-            varint::put(out, value.min(varint::END - 1));
+            varint::put(out, to_u64(at));
+            varint::put(out, value.min(varint::VALUE_LIMIT - 1));
         }
     }
 
     /// Adds counters that [`encode`](Self::encode) wrote.
     pub(super) fn add_encoded(&mut self, bytes: &[u8]) {
         let mut cursor = Cursor::new(bytes);
-        while let (Ok(at), Ok(value)) = (cursor.number(), cursor.number()) {
-            self.increase(narrow(at), value);
+        while let (Ok(at), Ok(value)) = (cursor.read_varint(), cursor.read_varint()) {
+            self.increase(to_usize(at), value);
         }
     }
 

@@ -2,7 +2,7 @@
 
 use super::{Counts, STEPS};
 use crate::basics::prelude::*;
-use crate::basics::varint::{self, Cursor, wide};
+use crate::basics::varint::{self, Cursor, to_u64};
 
 /// The counters of the recent steps that had any traffic.
 ///
@@ -33,12 +33,13 @@ impl Series {
         let mut encoded = Vec::with_capacity(64);
         sum.encode(&mut encoded);
         // Doubling the capacity would waste up to half of the memory.
-        let needed = varint::size(step) + varint::size(wide(encoded.len())) + encoded.len();
+        let needed =
+            varint::encoded_len(step) + varint::encoded_len(to_u64(encoded.len())) + encoded.len();
         if self.bytes.capacity() - self.bytes.len() < needed {
             self.bytes.reserve_exact(needed + self.bytes.len() / 8);
         }
         varint::put(&mut self.bytes, step);
-        varint::put_text(&mut self.bytes, &encoded);
+        varint::put_length_prefixed(&mut self.bytes, &encoded);
     }
 
     /// Removes the steps that are too old at the step `now`.
@@ -88,5 +89,5 @@ impl Series {
 }
 
 fn read<'a>(cursor: &mut Cursor<'a>) -> Option<(u64, &'a [u8])> {
-    Some((cursor.number().ok()?, cursor.text().ok()?))
+    Some((cursor.read_varint().ok()?, cursor.text().ok()?))
 }

@@ -179,7 +179,7 @@ impl Store {
             }
             self.tenants.add(tenant, 1);
         }
-        let share = SERIES_MAX_BYTES / self.tenants.holders() / self.tenants.of(tenant);
+        let share = SERIES_MAX_BYTES / self.tenants.holder_count() / self.tenants.amount_of(tenant);
         let entry = self.endpoints.entry(endpoint).or_default();
         self.series_bytes -= entry.series.size();
         entry.add(step, reading);
@@ -191,7 +191,8 @@ impl Store {
 
     /// Returns an endpoint of the tenant with the most entries, if it has more than `tenant` would.
     fn victim_for(&self, tenant: &str) -> Option<RouteKey> {
-        let largest = TenantFilter::of(self.tenants.largest_above(self.tenants.of(tenant) + 1)?);
+        let largest =
+            TenantFilter::of(self.tenants.largest_above(self.tenants.amount_of(tenant) + 1)?);
         largest
             .entries(&self.endpoints, RouteKey::all, |key| &key.id)
             .next()

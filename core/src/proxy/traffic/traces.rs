@@ -187,7 +187,7 @@ impl Traces {
         let before = queue.len();
         change(&mut queue);
         self.len = self.len - before + queue.len();
-        self.tenants.set(tenant, self.tenants.of(tenant) - before + queue.len());
+        self.tenants.set(tenant, self.tenants.amount_of(tenant) - before + queue.len());
         if queue.capacity() > 2 * queue.len() {
             queue.shrink_to_fit();
         }

@@ -1,7 +1,7 @@
 use super::*;
 use crate::basics::id::InstanceId;
 use crate::basics::seed::{Rng, Seed};
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 
 /// An endpoint whose calls go to a random target of the best rank.
 struct Rig {
@@ -41,7 +41,7 @@ impl Rig {
         let ranks = self.ranks();
         let best: Vec<_> =
             (0..ranks.len()).filter(|at| ranks.iter().all(|one| *one >= ranks[*at])).collect();
-        let at = best[narrow(self.rng.below(wide(best.len())))];
+        let at = best[to_usize(self.rng.below(to_u64(best.len())))];
         let purpose = self.outliers.begin(self.now, &self.endpoint, self.group[at].place);
         let verdict = verdict(at, &mut self.rng);
         self.outliers.record(self.now, &self.endpoint, self.group[at], purpose, verdict);
@@ -100,11 +100,11 @@ fn errors_on_every_target_leave_the_load_balanced() {
     for (targets, percent) in [2, 3, 8].into_iter().flat_map(|n| [10, 30, 60, 100].map(|p| (n, p)))
     {
         let mut rig = Rig::new(targets);
-        let mut counts = alloc::vec![0; narrow(targets)];
+        let mut counts = alloc::vec![0; to_usize(targets)];
         (0..4_000).for_each(|_| counts[rig.call(PAUSE, |_, rng| fails(percent, rng))] += 1);
         let fair = 4_000 / targets;
         assert!(counts.iter().all(|count| *count > fair * 8 / 10), "{percent}%: {counts:?}");
-        assert!(rig.ejections <= narrow(targets), "{percent}%: {}", rig.ejections);
+        assert!(rig.ejections <= to_usize(targets), "{percent}%: {}", rig.ejections);
     }
 }
 
@@ -133,7 +133,7 @@ fn an_ejected_target_returns_when_the_others_fail() {
 fn failure_histories_are_bounded_and_swept_when_full() {
     let mut rig = Rig::new(2);
     let other = "other".parse().unwrap();
-    for number in 0..wide(HISTORIES_MAX) + 100 {
+    for number in 0..to_u64(HISTORIES_MAX) + 100 {
         let target = Upstream { place: Target::Node(InstanceId(number)), weight: 1 };
         rig.outliers.record(rig.now, &other, target, Purpose::Regular, Verdict::Failure);
     }

@@ -9,7 +9,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use crate::cluster::management::token::is_credential;
 use crate::interface::host::Port;
 use crate::protocols::head::{Fields, ResponseHead};
@@ -211,7 +211,7 @@ impl Intake {
     }
 
     fn content_length(&self) -> usize {
-        framing::content_length(&self.request.head.fields).ok().flatten().map_or(0, narrow)
+        framing::content_length(&self.request.head.fields).ok().flatten().map_or(0, to_usize)
     }
 }
 

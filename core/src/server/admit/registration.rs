@@ -8,10 +8,10 @@ use crate::interface::host::Port;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::server::Request;
 use crate::protocols::protection::{self, Protection};
-use crate::protocols::resume::handshake::{Age, Digest, Secret};
+use crate::protocols::resume::handshake::{Digest, DurationHeader, Secret};
 use crate::protocols::tcp::{PRIVATE_SUFFIX, REGISTRATION_SUFFIX};
 use crate::protocols::tunnel::node;
-use crate::protocols::tunnel::shortcut::ShortcutField;
+use crate::protocols::tunnel::shortcut::ShortcutHeader;
 use crate::protocols::udp;
 use crate::routing::{EndpointId, Protocol, RouteKey};
 use crate::server::access::Access;
@@ -28,7 +28,7 @@ pub(in crate::server) struct Admitted {
     /// The agent's token and its permissions, if the port requires a token.
     pub(in crate::server) token: Option<(Token, Access)>,
     /// The shortcut that the agent has been granted, if any.
-    pub(in crate::server) shortcut: Option<ShortcutField>,
+    pub(in crate::server) shortcut: Option<ShortcutHeader>,
     pub(in crate::server) origin: AgentOrigin,
 }
 
@@ -84,10 +84,10 @@ impl Admission {
         if let Some(shortcut) = shortcut {
             shortcut.push(&mut answer.fields);
         }
-        let wants_reports =
-            shortcut.is_none() && request.head.fields.get(protection::REPORTS).is_some();
+        let wants_reports = shortcut.is_none()
+            && request.head.fields.get(protection::ACCESS_REPORTS_HEADER).is_some();
         if wants_reports {
-            answer.fields.push(protection::REPORTS.as_bytes(), b"1");
+            answer.fields.push(protection::ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
         if self.snapshot.login.is_some() {
             crate::access::login::wire::announce(&mut answer.fields);
@@ -98,10 +98,10 @@ impl Admission {
             introduction: Introduction::read(&request.head.fields),
             private: is_private,
             listener: Secret::read(&request.head.fields).map(Secret::digest),
-            uptime: Age::Uptime.read(&request.head.fields),
+            uptime: DurationHeader::Uptime.read(&request.head.fields),
             protection: match (is_private, key.protocol) {
                 (true, _) => Protection::Exclusive,
-                (false, Protocol::Tcp | Protocol::Udp) => Protection::Unstated,
+                (false, Protocol::Tcp | Protocol::Udp) => Protection::Unspecified,
                 (false, Protocol::Http) => Protection::read(&request.head.fields),
             },
             wants_reports,

@@ -92,8 +92,11 @@ impl Admission {
         }
         let path = request.head.target().split(|byte| *byte == b'?').next().unwrap_or_default();
         let resumption = handshake::Request::read(&request.head.fields);
-        let suffix =
-            if resumption.is_some_and(handshake::Request::resumes) { PATH_SUFFIX } else { "" };
+        let suffix = if resumption.is_some_and(handshake::Request::is_resumption) {
+            PATH_SUFFIX
+        } else {
+            ""
+        };
         let path = path.strip_suffix(suffix.as_bytes()).unwrap_or_default();
         let endpoint = EndpointId::parse(path.get(tcp::PATH.len()..).unwrap_or_default());
         let (endpoint, accept) = match accept_websocket(&request) {

@@ -11,7 +11,7 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::server::message::CallId;
 
 /// The buckets and queues of the recently active tenants.
@@ -112,10 +112,10 @@ impl Scheduler {
         self.deadline().filter(|due| *due <= cx.now)?;
         let (_, tenant) = self.turns.pop_first()?;
         let rate = cx.rate(&tenant).unwrap_or(UNLIMITED);
-        let calls = wide(self.bucket(cx.now, &tenant).queue.len()).max(1);
+        let calls = to_u64(self.bucket(cx.now, &tenant).queue.len()).max(1);
         let bytes = (rate.saturating_mul(self.quantum.subsec_micros().into()) / 1_000_000).max(1);
         let slice = (bytes / calls).max(min_slice(rate)).min(bytes);
-        Some(Turn { tenant, rate, slice: narrow(slice), guaranteed: bytes / slice })
+        Some(Turn { tenant, rate, slice: to_usize(slice), guaranteed: bytes / slice })
     }
 
     /// Removes the next call to serve from the queue, or ends the turn.
@@ -169,7 +169,7 @@ pub(super) fn min_slice(rate: u64) -> u64 {
 
 /// Returns the time in which a bucket refills `bytes`.
 fn cost(bytes: usize, rate: u64) -> Duration {
-    Duration::from_nanos(wide(bytes).saturating_mul(1_000_000_000) / rate.max(1))
+    Duration::from_nanos(to_u64(bytes).saturating_mul(1_000_000_000) / rate.max(1))
 }
 
 /// The rate for calls that were delayed before their tenant's limit was removed.

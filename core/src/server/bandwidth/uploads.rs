@@ -5,7 +5,7 @@
 use super::scheduler::{Scheduler, min_slice};
 use super::{Context, Released};
 use crate::basics::prelude::*;
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use crate::protocols::rpc::StreamEvent;
 use crate::server::message::CallId;
 use alloc::collections::btree_map::Entry;
@@ -89,7 +89,7 @@ impl Uploads {
                     upload.unused = 0;
                 }
                 // Slices start small and grow, because many idle clients could use theirs at once.
-                let grown = upload.last_slice.saturating_mul(4).max(narrow(min_slice(turn.rate)));
+                let grown = upload.last_slice.saturating_mul(4).max(to_usize(min_slice(turn.rate)));
                 let count = turn.slice.min(grown).min(upload.withheld);
                 upload.withheld -= count;
                 upload.unused = upload.unused.saturating_add(count);

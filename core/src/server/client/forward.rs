@@ -3,7 +3,7 @@
 use crate::basics::prelude::*;
 use crate::basics::seed::splitmix64;
 use crate::protocols::head::{
-    Absolute, Fields, Line, RequestHead, ResponseHead, elements, valid_authority,
+    Absolute, Fields, Line, RequestHead, ResponseHead, elements, is_valid_authority,
 };
 use crate::protocols::http1::rules;
 use crate::server::config::NodeConfig;
@@ -21,7 +21,8 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     // Most proxies pass a client's own `X-Real-IP` through, so keep it only if it matches the
     // client address.
     let real = client.flatten().filter(|client| {
-        let claimed = fields.only("x-real-ip").and_then(|text| core::str::from_utf8(text).ok());
+        let claimed =
+            fields.single_value("x-real-ip").and_then(|text| core::str::from_utf8(text).ok());
         claimed
             .and_then(|text| text.parse::<IpAddr>().ok())
             .is_some_and(|claimed| claimed.to_canonical() == *client)
@@ -30,12 +31,12 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     let trailers = context.version != Version::HTTP_10 && rules::accepts_trailers(fields);
     // Admission has removed the node's own password, so this one is for the agent.
     let is_basic = |line: &Line| {
-        let scheme = fields.at(line.value).get(..6);
+        let scheme = fields.bytes_at(line.value).get(..6);
         scheme.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"basic "))
     };
-    let password = fields.line(rules::AUTHORIZATION).filter(is_basic);
-    rules::strip(fields, context.upgrade, |name| {
-        rules::is_pico(name) || rules::is_forwarding_header(name)
+    let password = fields.line(rules::PICO_AUTHORIZATION_HEADER).filter(is_basic);
+    rules::strip_fields(fields, context.upgrade, |name| {
+        rules::is_pico_header(name) || rules::is_forwarding_header(name)
     });
     if let Some(password) = password {
         fields.add(password);
@@ -46,7 +47,7 @@ pub(super) fn request(head: &mut RequestHead, context: &RequestContext<'_>) {
     let host = fields.line("host").map(|line| line.value);
     let client = client.map(|it| it.map_or_else(|| "unknown".into(), |ip| format!("{ip}")));
     if let Some(client) = &client {
-        fields.push(rules::CLIENT.as_bytes(), client.as_bytes());
+        fields.push(rules::CLIENT_IP_HEADER.as_bytes(), client.as_bytes());
     }
     if let Some(real) = real {
         fields.push(b"X-Real-IP", format!("{real}").as_bytes());
@@ -124,7 +125,7 @@ impl ProxyHeaders {
         }
         let last = |name| fields.all(name).flat_map(elements).last();
         let scheme = last("x-forwarded-proto").filter(|scheme| valid_scheme(scheme));
-        let host = last("x-forwarded-host").filter(|host| valid_authority(host));
+        let host = last("x-forwarded-host").filter(|host| is_valid_authority(host));
         let others = fields.lines().filter(|(name, _)| {
             let start = name.get(..OTHERS.len());
             let known = [&b"x-forwarded-for"[..], b"x-forwarded-proto", b"x-forwarded-host"];
@@ -172,7 +173,7 @@ fn to_origin_form(head: &mut RequestHead) {
 
 /// Prepares an upstream's response for the client.
 pub(super) fn response(head: &mut ResponseHead, config: &NodeConfig) {
-    rules::strip(&mut head.fields, rules::upgrades(head.status), rules::is_pico);
+    rules::strip_fields(&mut head.fields, rules::upgrades(head.status), rules::is_pico_header);
     if config.via && !head.status.is_informational() {
         push_via(&mut head.fields, "1.1", &config.node_id);
     }

@@ -69,7 +69,7 @@ fn trace_body(head: &RequestHead, version: Version) -> Vec<u8> {
 
 fn is_secret(name: &[u8]) -> bool {
     const SECRETS: [&[u8]; 3] = [b"authorization", b"cookie", b"proxy-authorization"];
-    SECRETS.iter().any(|secret| name.eq_ignore_ascii_case(secret)) || rules::is_pico(name)
+    SECRETS.iter().any(|secret| name.eq_ignore_ascii_case(secret)) || rules::is_pico_header(name)
 }
 
 /// The number of passes through Pico that counts as a loop. It leaves room for chained clusters.

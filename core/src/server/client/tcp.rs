@@ -80,7 +80,7 @@ impl TcpConnection {
         let (input, outbox) = http.into_raw();
         let mut stream = Stream::new(input, outbox, Arc::clone(&client.config.limits));
         if let Some(event) = end {
-            stream.event(client.clock.now(), event);
+            stream.on_socket_event(client.clock.now(), event);
         }
         let request = client.admission.tcp_request(request);
         let resumption = request.resumption.map_or(Resumption::Off, |_| Resumption::Requested);
@@ -216,7 +216,7 @@ impl TcpConnection {
             }
             StreamEvent::Credit(more) => {
                 let usable = self.postgres.as_mut().map_or(more, |it| it.on_credit(more));
-                self.stream.credit(now, usable);
+                self.stream.add_credit(now, usable);
             }
             StreamEvent::Response { head, .. } if tcp::call::is_response(self.transport, &head) => {
                 let grant = Grant::read(&head.fields);
@@ -260,7 +260,7 @@ impl TcpConnection {
         let Some(negotiation) = self.postgres.take_if(|_| end || !bytes.is_empty()) else {
             return self.stream.send(now, bytes, end);
         };
-        let Some(credit) = negotiation.on_answer(&bytes, end) else {
+        let Some(credit) = negotiation.on_response(&bytes, end) else {
             // Outlier detection on each node of the route must not take this for a client's reset.
             if let Some(call) = self.exchange.call_mut() {
                 call.cancel(Reason::BadResponse, &mut self.client.call_actions);
@@ -268,7 +268,7 @@ impl TcpConnection {
             return self.abort(Reason::BadResponse);
         };
         self.exchange.on_written(&mut self.client, bytes.len());
-        self.stream.credit(now, credit);
+        self.stream.add_credit(now, credit);
     }
 
     /// Tells the client that the agent has connected to the service, and starts forwarding.
@@ -369,7 +369,7 @@ impl Connection for TcpConnection {
                 Event::Truncated | Event::Sent(_) | Event::Lost(_) => {}
             }
         }
-        self.stream.event(self.client.clock.advance(now), event);
+        self.stream.on_socket_event(self.client.clock.advance(now), event);
         self.pump();
     }
 

@@ -3,7 +3,7 @@
 use super::Refusal;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::gossip::NodeId;
 use crate::cluster::management::tenant_name;
 use crate::server::status::Paging;
@@ -83,7 +83,7 @@ impl Parameters {
 
     /// Removes the `limit` parameter and returns the page size.
     pub(in crate::server) fn limit(&mut self) -> Result<usize, Refusal> {
-        Ok(self.number("limit", 1..=wide(Paging::MOST))?.map_or(Paging::USUAL, narrow))
+        Ok(self.number("limit", 1..=to_u64(Paging::MOST))?.map_or(Paging::USUAL, to_usize))
     }
 
     /// Removes the `node` parameter.

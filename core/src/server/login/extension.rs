@@ -28,10 +28,10 @@ pub(super) fn limit(user: &mut Identity) {
 pub(super) fn encode(user: &Identity) -> Option<String> {
     let mut out = vec![u8::from(user.is_incomplete)];
     for text in [&user.github_login, &user.unverified_email, &user.label] {
-        varint::put_text(&mut out, text.as_deref().unwrap_or_default().as_bytes());
+        varint::put_length_prefixed(&mut out, text.as_deref().unwrap_or_default().as_bytes());
     }
     for email in &user.other_emails {
-        varint::put_text(&mut out, email.as_bytes());
+        varint::put_length_prefixed(&mut out, email.as_bytes());
     }
     out.iter().any(|byte| *byte != 0).then(|| {
         out.resize(out.len().max((NAME_MAX + 1) * 3 / 4), 0);
@@ -44,7 +44,7 @@ pub(super) fn decode(mut user: Identity) -> Option<Identity> {
     let Some(text) = user.groups.pop_if(|last| last.len() > NAME_MAX) else { return Some(user) };
     let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).ok()?;
     let from = &mut Cursor::new(&bytes);
-    user.is_incomplete = from.flag().ok()?;
+    user.is_incomplete = from.read_bool().ok()?;
     let mut next = || string(from).filter(|text| !text.is_empty());
     (user.github_login, user.unverified_email, user.label) = (next(), next(), next());
     user.other_emails = core::iter::from_fn(next).collect();

@@ -221,7 +221,7 @@ impl Flow<'_> {
         let ticket = query::only(query, "ticket")?;
         let (_, bytes) = self.settings.keys.open(&site.context(TICKET), ticket.as_bytes())?;
         let from = &mut Cursor::new(&bytes);
-        Some((from.array().ok()?, Target::decode(from)?, Session::decode(from)?))
+        Some((from.read_array().ok()?, Target::decode(from)?, Session::decode(from)?))
     }
 }
 
@@ -259,16 +259,16 @@ impl Attempt {
         varint::put(&mut out, self.started);
         self.site.encode(&mut out);
         self.target.encode(&mut out);
-        varint::put_text(&mut out, &self.groups.0);
+        varint::put_length_prefixed(&mut out, &self.groups.0);
         out
     }
 
     fn decode(from: &mut Cursor<'_>) -> Option<Self> {
         Some(Self {
-            binding: from.array().ok()?,
-            verifier: from.array().ok()?,
-            nonce: from.array().ok()?,
-            started: from.number().ok()?,
+            binding: from.read_array().ok()?,
+            verifier: from.read_array().ok()?,
+            nonce: from.read_array().ok()?,
+            started: from.read_varint().ok()?,
             site: Site::decode(from)?,
             target: Target::decode(from)?,
             groups: AgentGroups(from.text().ok()?.to_vec()),

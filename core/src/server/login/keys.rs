@@ -70,7 +70,7 @@ impl fmt::Debug for Keys {
 pub(super) fn digest<'a, const N: usize>(parts: impl IntoIterator<Item = &'a [u8]>) -> [u8; N] {
     let mut hasher = Blake2s256::new();
     for part in parts {
-        hasher.update(crate::basics::varint::wide(part.len()).to_be_bytes());
+        hasher.update(crate::basics::varint::to_u64(part.len()).to_be_bytes());
         hasher.update(part);
     }
     let hash: [u8; 32] = hasher.finalize().into();

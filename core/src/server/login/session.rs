@@ -146,17 +146,20 @@ impl Session {
         varint::put(out, self.issued);
         out.extend([u8::from(*are_groups_omitted), u8::from(self.preferred.is_some())]);
         out.extend(self.preferred.iter().flatten().flatten());
-        varint::put_text(out, subject.as_bytes());
-        varint::put_text(out, email.as_deref().unwrap_or_default().as_bytes());
+        varint::put_length_prefixed(out, subject.as_bytes());
+        varint::put_length_prefixed(out, email.as_deref().unwrap_or_default().as_bytes());
         for group in groups.iter().chain(&extension::encode(&self.user)) {
-            varint::put_text(out, group.as_bytes());
+            varint::put_length_prefixed(out, group.as_bytes());
         }
     }
 
     pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {
-        let (issued, are_groups_omitted) = (from.number().ok()?, from.flag().ok()?);
-        let preferred =
-            if from.flag().ok()? { Some([from.array().ok()?, from.array().ok()?]) } else { None };
+        let (issued, are_groups_omitted) = (from.read_varint().ok()?, from.read_bool().ok()?);
+        let preferred = if from.read_bool().ok()? {
+            Some([from.read_array().ok()?, from.read_array().ok()?])
+        } else {
+            None
+        };
         let (subject, email) = (string(from)?, Some(string(from)?).filter(|it| !it.is_empty()));
         let mut groups = Vec::new();
         while !from.is_empty() {

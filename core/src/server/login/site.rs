@@ -69,8 +69,8 @@ impl Site {
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        varint::put_text(out, self.origin.as_bytes());
-        varint::put_text(out, self.endpoint.as_str().as_bytes());
+        varint::put_length_prefixed(out, self.origin.as_bytes());
+        varint::put_length_prefixed(out, self.endpoint.as_str().as_bytes());
     }
 
     pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {

@@ -50,7 +50,7 @@ impl Target {
     }
 
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
-        varint::put_text(out, self.0.as_bytes());
+        varint::put_length_prefixed(out, self.0.as_bytes());
     }
 
     pub(super) fn decode(from: &mut Cursor<'_>) -> Option<Self> {

@@ -5,7 +5,7 @@ use super::transaction::common;
 use super::{Body, Error, Output, Transaction, reservations};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management as api;
 use crate::cluster::management::port::{PublicPort, Reservation, Target, key, ranges};
 use crate::cluster::management::{Entry, PortIndex};
@@ -179,7 +179,7 @@ fn choose(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
         }
     };
     // An unreachable node would choose the lowest number too.
-    let at = if tx.node.misses_nodes { narrow(tx.rng.below(wide(choices.len()))) } else { 0 };
+    let at = if tx.node.misses_nodes { to_usize(tx.rng.below(to_u64(choices.len()))) } else { 0 };
     Ok(*choices.get(at).expect("there is a choice"))
 }
 

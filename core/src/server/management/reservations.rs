@@ -5,7 +5,7 @@
 
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::management::Entry;
 use crate::cluster::management::port::{PublicPort, Reservation, key};
 use crate::cluster::records::NEVER;
@@ -115,7 +115,7 @@ fn block(tx: &mut Transaction<'_>, count: usize) -> Result<Vec<u16>, Error> {
     if runs.iter().any(is_aligned) {
         runs.retain(is_aligned);
     }
-    if let Some(run) = runs.get(narrow(tx.rng.below(wide(runs.len().max(1))))) {
+    if let Some(run) = runs.get(to_usize(tx.rng.below(to_u64(runs.len().max(1))))) {
         return Ok(run.to_vec());
     }
     free.truncate(count);

@@ -6,7 +6,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::unix_time::UnixTime;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management::Usage;
 use crate::cluster::management::{tenant_name, usage};
 use crate::cluster::records::{Kind, Record};
@@ -96,7 +96,7 @@ impl Query {
         let to = to.unwrap_or_else(|| "9999-12-31".into());
         let cursor = |it: &str| it.split_once('/').map(|(name, at)| (name.into(), at.into()));
         let after = parameters.convert("after", cursor)?.unwrap_or_default();
-        let limit = parameters.number("limit", 1..=wide(Paging::MOST))?.map(narrow);
+        let limit = parameters.number("limit", 1..=to_u64(Paging::MOST))?.map(to_usize);
         parameters.finish()?;
         if from > to {
             return Err(Error::of(Reason::InvalidQuery, "parameter from must not be after to"));

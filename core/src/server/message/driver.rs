@@ -69,7 +69,11 @@ impl ToDriver {
             Self::PassthroughRules(_) => Recipient::Preface,
         };
         let to = recipient.address();
-        debug_assert_eq!(Recipient::at(to), Some(recipient), "missing from `Recipient::ALL`");
+        debug_assert_eq!(
+            Recipient::from_address(to),
+            Some(recipient),
+            "missing from `Recipient::ALL`"
+        );
         Action::Letter { to, letter: Message::Driver(self) }
     }
 }

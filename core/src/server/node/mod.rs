@@ -61,7 +61,7 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use crate::cluster::history::{History, Input as HistoryInput};
 use crate::cluster::management::port::Failures;
 use crate::cluster::management::usage::Ledger;
@@ -290,7 +290,7 @@ impl Node {
             ToNode::Digest(key, digest) => _ = self.digests.insert(key, digest),
             ToNode::Drain => self.drain(),
             ToNode::Draining(calls) => {
-                let total = self.lifecycle.count_calls(calls).map(narrow);
+                let total = self.lifecycle.count_calls(calls).map(to_usize);
                 self.actions.extend(total.map(|calls| Action::Note(LogEvent::Draining { calls })));
             }
             ToNode::AgentReturned(endpoint) => {

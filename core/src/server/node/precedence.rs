@@ -242,8 +242,8 @@ impl Node {
     fn advertise_protection(&mut self, key: &RouteKey, upstreams: &[Target], best: Protection) {
         let entry = |target: &Target| match self.precedence.protection(key, *target) {
             protection @ (Protection::Password | Protection::Exclusive) => Some(protection),
-            protection @ (Protection::Yield | Protection::Unstated) => {
-                protection.yields_to(best).then_some(Protection::Unstated)
+            protection @ (Protection::Yield | Protection::Unspecified) => {
+                protection.yields_to(best).then_some(Protection::Unspecified)
             }
         };
         let protection =

@@ -3,7 +3,7 @@
 use super::{Clocks, Lifecycle, Node};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::cluster::gossip::{METADATA_PROGRAM, State, View};
 use crate::cluster::management::Registry;
 use crate::proxy::traffic::{Counts, Store};
@@ -83,7 +83,7 @@ impl Node {
 
     /// Returns the number of nodes that are likely to contribute to a cluster-wide query.
     pub(in crate::server) fn cluster_size(&self) -> u64 {
-        1 + self.cluster.as_ref().map_or(0, |cluster| wide(cluster.peers.len()))
+        1 + self.cluster.as_ref().map_or(0, |cluster| to_u64(cluster.peers.len()))
     }
 
     /// Returns another node, if it is a live member of the cluster.

@@ -2,7 +2,7 @@
 
 use super::evacuation::{Evacuation, Move};
 use super::{Lifecycle, Node};
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use crate::cluster::gossip;
 use crate::cluster::history::Input as HistoryInput;
 use crate::interface::host::Action;
@@ -76,7 +76,7 @@ impl Node {
         self.ledger.flush(&self.snapshot.registry, &mut self.records);
         self.actions.extend(self.records.final_batch().map(|last| ToDriver::Store(last).send()));
         self.broadcast(&ToWorker::Stop);
-        self.actions.push_back(Action::Note(LogEvent::Drained { cut: narrow(cut) }));
+        self.actions.push_back(Action::Note(LogEvent::Drained { cut: to_usize(cut) }));
         self.actions.push_back(Action::Done);
         self.lifecycle = Lifecycle::Over;
     }

@@ -72,7 +72,7 @@ impl WriteLock {
     /// Queues a change. The workers' limit on open requests bounds the queue.
     pub(super) fn enqueue(&mut self, now: Instant, change: Arc<Request>) {
         let round = self.round.get_or_insert_with(|| {
-            self.ticket = (self.ticket + 1).min(varint::END - 1);
+            self.ticket = (self.ticket + 1).min(varint::VALUE_LIMIT - 1);
             let (ticket, due) = (self.ticket, now + TIMEOUT);
             Round { ticket, due, changes: Vec::new(), asked: SortedMap::new() }
         });

@@ -17,7 +17,7 @@ use super::status::Paging;
 use super::traffic;
 use super::worker::Worker;
 use crate::basics::prelude::*;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::problems as api;
 use list::List;
 use nodes::Renewal;
@@ -50,8 +50,8 @@ impl ClusterQuery for Problems {
     type Part = Part;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let limit = parameters.number("limit", 1..=wide(Paging::MOST))?;
-        Ok(Self { limit: limit.map_or(NAMES_DEFAULT, narrow) })
+        let limit = parameters.number("limit", 1..=to_u64(Paging::MOST))?;
+        Ok(Self { limit: limit.map_or(NAMES_DEFAULT, to_usize) })
     }
 
     fn gather_worker(&self, worker: &Worker, cx: &Context<'_>) -> Part {

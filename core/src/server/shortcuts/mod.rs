@@ -19,7 +19,7 @@ use crate::interface::host::Port;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::server::Request;
 use crate::protocols::tunnel::node;
-use crate::protocols::tunnel::shortcut::ShortcutField;
+use crate::protocols::tunnel::shortcut::ShortcutHeader;
 use crate::routing::{RouteKey, Target};
 
 /// A request from a connection to its worker.
@@ -88,15 +88,15 @@ fn is_enabled(config: &NodeConfig) -> bool {
 
 /// Returns the shortcut that a handshake requests, if it ends at this node or this node may splice
 /// it through.
-pub(super) fn granted(config: &NodeConfig, headers: &Fields) -> Option<ShortcutField> {
-    let (asked, me) = (ShortcutField::read(headers)?, config.instance_id);
-    let is_match = asked.first == me || asked.holder == me && asked.splice;
+pub(super) fn granted(config: &NodeConfig, headers: &Fields) -> Option<ShortcutHeader> {
+    let (asked, me) = (ShortcutHeader::read(headers)?, config.instance_id);
+    let is_match = asked.entry_node == me || asked.owning_node == me && asked.allows_splice;
     (is_match && is_enabled(config)).then_some(asked)
 }
 
 /// Returns whether a handshake on the gossip port opens a spliced shortcut to this node.
 pub(super) fn is_splice(config: &NodeConfig, headers: &Fields) -> bool {
-    granted(config, headers).is_some_and(|asked| asked.first == config.instance_id)
+    granted(config, headers).is_some_and(|asked| asked.entry_node == config.instance_id)
 }
 
 /// Announces in a link's handshake that this node accepts shortcuts, if it does.

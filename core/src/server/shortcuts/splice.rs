@@ -8,7 +8,7 @@ use crate::basics::outbox::Outbox;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::interface::host::Event;
-use crate::protocols::tunnel::shortcut::ShortcutField;
+use crate::protocols::tunnel::shortcut::ShortcutHeader;
 use crate::protocols::tunnel::{ClientHandshake, HandshakeEvent};
 use crate::server::connection::{Action, Connection, Role, Step};
 use bytes::{Buf as _, BytesMut};
@@ -141,7 +141,7 @@ impl SpliceHalf {
     /// bytes as requests on its gossip port.
     fn answered(&mut self, now: Instant, event: &HandshakeEvent) {
         if let HandshakeEvent::Agreed(head) = event
-            && ShortcutField::read(&head.fields).is_some()
+            && ShortcutHeader::read(&head.fields).is_some()
             && let Stage::Upgrading(handshake) = core::mem::replace(&mut self.stage, Stage::Open)
         {
             let (early, mut unsent) = handshake.into_raw();

@@ -2,7 +2,7 @@
 
 use super::{WINDOW_DEFAULT_SECONDS, by_name, page};
 use crate::basics::prelude::*;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::proxy::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, State};
 use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
 use crate::server::cluster_query::Context;
@@ -109,7 +109,7 @@ impl Part {
     ) -> Vec<(u64, &'a RouteKey)> {
         let active = node.traffic().active(cx.tenant(), cx.now, window, rank);
         let found: Vec<_> = active.filter(|(_, key)| matches(key, search)).collect();
-        self.active = wide(found.len());
+        self.active = to_u64(found.len());
         self.truncated = found.len() > capacity(node);
         found
     }
@@ -201,7 +201,7 @@ impl Ranked<'_> {
 
     pub(super) fn value(&self, rank: Rank) -> Option<u64> {
         match rank {
-            Rank::State => State::ALL.iter().position(|state| *state == self.state).map(wide),
+            Rank::State => State::ALL.iter().position(|state| *state == self.state).map(to_u64),
             Rank::Requests => self.values.map(|values| values.requests),
             Rank::Errors => self.values.map(|values| values.errors),
             Rank::Latency => self.values?.latency,
@@ -229,7 +229,7 @@ pub(super) fn count_upstreams(routes: &Routes, key: &RouteKey, all: &[Upstream])
 /// Returns the maximum number of endpoints in a node's part. It limits the time that the merging
 /// node spends, however many endpoints and nodes there are.
 pub(super) fn capacity(node: &Node) -> usize {
-    narrow((wide(MERGED_MAX) / node.cluster_size()).clamp(200, 2_000))
+    to_usize((to_u64(MERGED_MAX) / node.cluster_size()).clamp(200, 2_000))
 }
 
 /// Returns whether the ID of the endpoint with this routing key contains `search`.

@@ -4,7 +4,7 @@ use super::json::millis;
 use super::page;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic::{Hop, Request, Requests};
 use crate::proxy::traffic::{Attempt, Trace};
 use crate::routing::{EndpointId, Protocol, Target};
@@ -29,7 +29,7 @@ impl ClusterQuery for Failures {
     type Part = Requests;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let limit = narrow(parameters.number("limit", 1..=100)?.unwrap_or(20));
+        let limit = to_usize(parameters.number("limit", 1..=100)?.unwrap_or(20));
         Ok(Self { endpoint: parameters.parse("endpoint")?, limit })
     }
 

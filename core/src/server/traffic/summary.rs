@@ -4,7 +4,7 @@ use super::json::{Writer, millis};
 use super::part::{Part, Ranked, Ranking, capacity};
 use super::{page, window};
 use crate::basics::prelude::*;
-use crate::basics::varint::narrow;
+use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic as api;
 use crate::proxy::traffic::{Rank, State};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
@@ -23,7 +23,7 @@ impl ClusterQuery for Summary {
     type Part = Part;
 
     fn parse(_rest: &str, parameters: &mut Parameters) -> Result<Self, Refusal> {
-        let limit = narrow(parameters.number("limit", 1..=50)?.unwrap_or(10));
+        let limit = to_usize(parameters.number("limit", 1..=50)?.unwrap_or(10));
         Ok(Self { window: window(parameters)?, limit })
     }
 
@@ -58,7 +58,7 @@ impl ClusterQuery for Summary {
         let endpoints = node.count_endpoints(cx.tenant()) + count(State::Offline);
         let quiet = endpoints.saturating_sub(notable.len());
         // The active endpoints that no node has reported are those with the fewest problems.
-        let unreported = narrow(part.active).saturating_sub(part.endpoints.len());
+        let unreported = to_usize(part.active).saturating_sub(part.endpoints.len());
         let unreported = if part.truncated { unreported.min(quiet) } else { 0 };
         let mut states = BTreeMap::new();
         states.extend(State::ALL.map(|one| (one.name().into(), count(one))));

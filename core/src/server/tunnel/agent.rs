@@ -25,7 +25,7 @@ use crate::interface::log_event::LogEvent;
 use crate::protocols::http1::server as http1;
 use crate::protocols::protection::{AccessReport, Protection};
 use crate::protocols::rpc;
-use crate::protocols::tunnel::{self, hold::Hold, stage::Stage};
+use crate::protocols::tunnel::{self, outage_grace::OutageGrace, stage::Stage};
 use crate::routing::{AgentState, EndpointId, RouteKey};
 use crate::server::admit::{Admission, Admitted};
 use crate::server::check::Decision;
@@ -43,7 +43,7 @@ pub(in crate::server) struct AgentConnection {
     /// The tunnel's registration, once the handshake has been accepted.
     registration: Option<Box<Registration>>,
     streams: Streams,
-    pub(in crate::server) hold: Hold,
+    pub(in crate::server) hold: OutageGrace,
     actions: VecDeque<Action>,
     clock: Monotonic,
     peer: SocketAddr,
@@ -75,7 +75,7 @@ impl AgentConnection {
             waiting: None,
             registration: None,
             streams: Streams::default(),
-            hold: Hold::default(),
+            hold: OutageGrace::default(),
             actions: VecDeque::new(),
             clock: Monotonic::starting_at(now),
             peer,
@@ -110,7 +110,7 @@ impl AgentConnection {
             && let Some(registration) = &mut self.registration
         {
             registration.asked_to_move = true;
-            self.stage.rpc(now, rpc::Input::Drain);
+            self.stage.handle_rpc_input(now, rpc::Input::Drain);
         }
     }
 
@@ -147,7 +147,7 @@ impl AgentConnection {
 
     /// Sends the agent a frame that belongs to no call, if the tunnel is open.
     pub(in crate::server) fn send(&mut self, now: Instant, input: rpc::Input<CallId>) {
-        self.stage.rpc(now, input);
+        self.stage.handle_rpc_input(now, input);
     }
 
     /// Reports to the agent who can reach its endpoint, if the tunnel is open.
@@ -160,11 +160,13 @@ impl AgentConnection {
     /// Returns what the agent has stated in its handshake, if anything.
     pub(in crate::server) fn declaration(&self) -> Option<Declaration> {
         let Registration { key, origin, .. } = self.registration.as_deref()?;
-        (origin.wants_reports || origin.protection != Protection::Unstated).then(|| Declaration {
-            key: key.clone(),
-            protection: origin.protection,
-            instance: origin.introduction.instance,
-            wants_reports: origin.wants_reports,
+        (origin.wants_reports || origin.protection != Protection::Unspecified).then(|| {
+            Declaration {
+                key: key.clone(),
+                protection: origin.protection,
+                instance: origin.introduction.instance,
+                wants_reports: origin.wants_reports,
+            }
         })
     }
 
@@ -194,7 +196,7 @@ impl AgentConnection {
             let due = now + registration.ping_timeout();
             registration.suspected = Some(due);
             self.streams.cap_deadlines(due);
-            self.stage.rpc(now, rpc::Input::Ping);
+            self.stage.handle_rpc_input(now, rpc::Input::Ping);
         }
     }
 
@@ -304,7 +306,7 @@ impl AgentConnection {
             rpc::Action::Paused(paused) => registration.paused = paused,
             rpc::Action::PeerDrains => self.leave(Reason::Draining),
             // Agents only receive calls, so decline a call that the agent starts.
-            rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
+            rpc::Action::Opened { stream, .. } => self.stage.handle_rpc_input(now, decline(stream)),
             rpc::Action::Said { .. }
             | rpc::Action::Drained
             | rpc::Action::Nodes(_)
@@ -364,7 +366,7 @@ impl Connection for AgentConnection {
         if matches!(event, Event::Lost(Fault::TimedOut | Fault::Unreachable)) {
             self.set_cause(Cause::NetworkLost);
         }
-        self.stage.event(now, event);
+        self.stage.on_socket_event(now, event);
         self.open(now);
     }
 

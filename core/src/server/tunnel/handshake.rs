@@ -184,7 +184,7 @@ impl ServerHandshake {
 }
 
 impl Handshake for ServerHandshake {
-    fn event(&mut self, now: Instant, event: host::Event) {
+    fn on_socket_event(&mut self, now: Instant, event: host::Event) {
         self.http.handle(now, event.into());
     }
 

@@ -238,8 +238,9 @@ impl InboundLink {
                 if let Stage::Open(tunnel) = &mut self.stage {
                     tunnel.set_group(stream, endpoint.encode().as_str().as_bytes().into());
                 }
-                head.fields
-                    .retain_by_name(|name| !rules::is_pico(name) || rules::is_for_agent(name));
+                head.fields.retain_by_name(|name| {
+                    !rules::is_pico_header(name) || rules::is_for_agent(name)
+                });
                 let method = tcp::call::is_request(&head).then_some(http::Method::CONNECT);
                 let mut record = Record::new(now, String::new(), method);
                 record.resumes = crate::protocols::resume::is_attempt(&head);
@@ -340,7 +341,7 @@ impl InboundLink {
 
     /// Sends a stream event to the peer.
     fn send_event(&mut self, stream: StreamId, event: StreamEvent) {
-        self.stage.rpc(self.clock.now(), rpc::Input::Say { stream, word: event });
+        self.stage.handle_rpc_input(self.clock.now(), rpc::Input::Say { stream, word: event });
     }
 
     /// Closes the connection, and resets the remaining calls, which the peer already considers
@@ -366,7 +367,7 @@ impl Connection for InboundLink {
         if matches!((&self.stage, &event), (Stage::Opening(_), Event::Lost(_))) {
             return self.close(now);
         }
-        self.stage.event(now, event);
+        self.stage.on_socket_event(now, event);
         self.open(now);
     }
 
@@ -410,7 +411,7 @@ impl Connection for InboundLink {
             }
         }
         match (step, &mut self.stage) {
-            (Step::Finish, Stage::Open(_)) => self.stage.rpc(now, rpc::Input::Drain),
+            (Step::Finish, Stage::Open(_)) => self.stage.handle_rpc_input(now, rpc::Input::Drain),
             (Step::Close, Stage::Open(_)) => self.stage.close(now, Reason::Draining),
             (Step::Finish | Step::Close, _) => {
                 self.admission.drain();

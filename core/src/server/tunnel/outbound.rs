@@ -143,7 +143,7 @@ impl OutboundLink {
         } else {
             None
         };
-        self.stage.rpc(now, input);
+        self.stage.handle_rpc_input(now, input);
         if let (Some((stream, endpoint)), Stage::Open(tunnel)) = (opened, &mut self.stage) {
             tunnel.set_group(stream, endpoint);
         }
@@ -287,7 +287,7 @@ impl OutboundLink {
             }
             // Decline calls that the other node starts. This link carries only outgoing calls, so
             // that node must open its own link.
-            rpc::Action::Opened { stream, .. } => self.stage.rpc(now, decline(stream)),
+            rpc::Action::Opened { stream, .. } => self.stage.handle_rpc_input(now, decline(stream)),
             rpc::Action::Said { stream, tag: Some(call), word: event } => {
                 self.streams.callee_event(stream, &event);
                 self.actions.push_back(Action::Answer(call, event));
@@ -360,7 +360,7 @@ impl Connection for OutboundLink {
                 return self.fail(Reason::UpstreamLost);
             }
         }
-        self.stage.event(now, event);
+        self.stage.on_socket_event(now, event);
     }
 
     fn connected(&mut self, now: Instant) {

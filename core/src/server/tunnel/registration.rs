@@ -10,7 +10,7 @@ use crate::interface::log_event::LogEvent;
 use crate::protocols::head::Fields;
 use crate::protocols::http1::rules;
 use crate::protocols::resume::ResumeReason;
-use crate::protocols::resume::handshake::{Age, Request};
+use crate::protocols::resume::handshake::{DurationHeader, Request};
 use crate::protocols::rpc;
 use crate::routing::{AgentState, RouteKey};
 use crate::server::access::Lease;
@@ -58,10 +58,10 @@ impl Registration {
     /// Removes the user from the headers of a TCP call, and returns whether that user may connect.
     pub(super) fn admit_user(&self, fields: &mut Fields) -> bool {
         let is_owner = |(_, lease): &(Token, Lease)| {
-            fields.get(rules::USER) == Some(lease.access().user().as_bytes())
+            fields.get(rules::USER_HEADER) == Some(lease.access().user().as_bytes())
         };
         let is_admitted = !self.origin.private || self.lease.as_deref().is_some_and(is_owner);
-        fields.retain_by_name(|name| name != rules::USER.as_bytes());
+        fields.retain_by_name(|name| name != rules::USER_HEADER.as_bytes());
         is_admitted
     }
 
@@ -73,7 +73,7 @@ impl Registration {
         {
             // An agent that ran beside the connection's agent is a replica, and not its successor.
             let uptime = self.origin.uptime.map(|it| it.saturating_add(now.since(self.since)));
-            let ages = uptime.zip(Age::Silence.read(fields));
+            let ages = uptime.zip(DurationHeader::Silence.read(fields));
             let is_successor = ages.is_some_and(|(uptime, silence)| uptime < silence);
             return Err(if is_successor {
                 ResumeReason::Replaced.to_wire()
@@ -82,7 +82,7 @@ impl Registration {
             });
         }
         if self.origin.listener.is_none() {
-            fields.retain_by_name(|name| name != rules::RESUME.as_bytes());
+            fields.retain_by_name(|name| name != rules::RESUME_HEADER.as_bytes());
         }
         Ok(())
     }

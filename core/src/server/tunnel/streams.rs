@@ -6,7 +6,7 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::splitmix64;
 use crate::basics::stream_map::StreamMap;
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::protocols::http1::{framing, rules};
 use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Digest, Grant, Ticket};
@@ -215,7 +215,7 @@ impl Streams {
             if *left == 0 {
                 return None;
             }
-            *left = left.saturating_sub(wide(bytes.len()));
+            *left = left.saturating_sub(to_u64(bytes.len()));
             *end = *left == 0;
         }
         self.ended(stream, &event, |open| open.request_done = true);

@@ -5,11 +5,11 @@ use super::connections::{Entry, Kind};
 use super::pings::Pings;
 use crate::access::auth::TokenName;
 use crate::basics::id::ConnId;
-use crate::basics::outbox::unpin;
+use crate::basics::outbox::release_read_buffer;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_set::SortedSet;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::{Call, Placement, Remainder};
@@ -76,7 +76,7 @@ impl Worker {
         let standing = |instance| if forwarded { None } else { self.links.standing(instance, now) };
         // With connection-bound authentication, keep the client on the same agent while that agent
         // is available.
-        let client = pending.head.fields.get(rules::CONNECTION);
+        let client = pending.head.fields.get(rules::CONNECTION_ID_HEADER);
         // Only the first attempt of a call that any agent may serve can take a substitute.
         let may_substitute = client.is_none() && tried.is_none() && !node_asked;
         let last_resorts = self.last_resorts(&pending, may_substitute);
@@ -140,7 +140,7 @@ impl Worker {
             .filter(|target| !(tried.contains(target) || forwarded && target.is_remote()))
             .partition(|target| self.links.is_healthy(now, *target, &self.loads));
         let targets = if healthy.is_empty() { others } else { healthy };
-        let target = targets.get(narrow(self.rng.below(wide(targets.len())))).copied();
+        let target = targets.get(to_usize(self.rng.below(to_u64(targets.len())))).copied();
         let found =
             target.map(|target| Placement { target, holder: None, endpoint, head: head.clone() });
         if let (true, Some(target)) = (self.placed(call, found), target) {
@@ -235,7 +235,7 @@ impl Worker {
         // Copy small data out of the shared read buffer. Otherwise the message would keep the whole
         // buffer allocated until the other worker processes it.
         if let StreamEvent::Data { bytes, .. } = &mut event {
-            unpin(bytes);
+            release_read_buffer(bytes);
         }
         self.actions.push_back(ToWorker::CalleeEvent { call, event }.send(call.worker));
     }

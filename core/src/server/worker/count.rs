@@ -4,7 +4,7 @@ use super::Worker;
 use super::connections::{Entry, Kind};
 use crate::basics::id::ConnId;
 use crate::basics::reason::Reason;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::cluster::management::owner;
 use crate::interface::event;
 use crate::interface::host::{Action, Event, Port};
@@ -19,8 +19,8 @@ impl Counters {
     pub(super) fn count_io(&mut self, role: Role, event: &Event) {
         let port = self.port(role);
         match event {
-            Event::Received(bytes) => port.received += wide(bytes.len()),
-            Event::Sent(count) => port.sent += wide(*count),
+            Event::Received(bytes) => port.received += to_u64(bytes.len()),
+            Event::Sent(count) => port.sent += to_u64(*count),
             Event::Eof | Event::Truncated | Event::Lost(_) => {}
         }
     }
@@ -116,7 +116,7 @@ impl Worker {
     /// `counts`.
     fn calls_in_flight(&self, counts: impl Fn(Role) -> bool) -> u64 {
         let all = self.conns.iter().map(|(_, entry)| entry.connection());
-        all.filter(|one| counts(one.role())).map(|one| wide(one.calls_in_flight())).sum()
+        all.filter(|one| counts(one.role())).map(|one| to_u64(one.calls_in_flight())).sum()
     }
 
     /// Returns a snapshot of the worker's metrics.
@@ -124,9 +124,9 @@ impl Worker {
     pub fn counters(&self) -> Counters {
         let mut counters = self.counters.clone();
         (counters.calls.on_tunnels, counters.calls.on_links) = self.loads.totals();
-        counters.tunnels.serving = wide(self.serving.len());
-        counters.tunnels.shortcuts = wide(self.shortcuts.open.len());
-        counters.tunnels.splices = wide(self.shortcuts.splices.len());
+        counters.tunnels.serving = to_u64(self.serving.len());
+        counters.tunnels.shortcuts = to_u64(self.shortcuts.open.len());
+        counters.tunnels.splices = to_u64(self.shortcuts.splices.len());
         for (_, state) in self.link_states() {
             match state {
                 LinkState::Up => counters.links.up += 1,
@@ -137,7 +137,7 @@ impl Worker {
         if self.config.token_ports.contains(&Port::Upstream) {
             let agents = self.serving.values().filter_map(|conn| self.conns.agent(*conn));
             let ending = agents.filter(|agent| agent.expires_soon(self.clock.now()));
-            counters.tunnels.ending = wide(ending.count());
+            counters.tunnels.ending = to_u64(ending.count());
         }
         counters
     }

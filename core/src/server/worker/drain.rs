@@ -5,7 +5,7 @@ use super::connections::Entry;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::interface::host::{Action, Port};
 use crate::server::connection::{Role, Step};
 use crate::server::message::ToNode;
@@ -110,8 +110,9 @@ impl Worker {
         let movable = self.conns.ids().filter(|conn| self.conns.agent(*conn).is_some_and(can_move));
         let mut movable: Vec<ConnId> = movable.collect();
         let mut idle = Vec::new();
-        for _ in 0..count.min(wide(movable.len())) {
-            let conn = movable.swap_remove(narrow(self.rebalance_rng.below(wide(movable.len()))));
+        for _ in 0..count.min(to_u64(movable.len())) {
+            let conn =
+                movable.swap_remove(to_usize(self.rebalance_rng.below(to_u64(movable.len()))));
             // Repeated requests would leave a busy agent with too many draining tunnels.
             idle.extend(self.conns.agent(conn).and_then(AgentConnection::key_if_idle).cloned());
             self.ask_to_move(conn);
@@ -176,7 +177,7 @@ impl Worker {
         // This node relays spliced tunnels without parsing them, so it cannot count their calls.
         // Assume one interrupted call for each, because an idle one would already have been closed.
         let splices = self.conns.iter().filter(|(_, one)| one.connection().role() == Role::Splice);
-        self.send_to_node(ToNode::Closed(self.loads.total() + wide(splices.count())));
+        self.send_to_node(ToNode::Closed(self.loads.total() + to_u64(splices.count())));
         self.each_step(Step::Close);
     }
 

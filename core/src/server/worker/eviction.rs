@@ -5,7 +5,7 @@ use super::connections::Entry;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::server::connection::Inactivity;
 
 /// A cached ranking of the best connections to evict.
@@ -58,7 +58,7 @@ impl EvictionCandidates {
             let Some((was, conn)) = ranked.pop_if(|_| enough) else {
                 // Wait 1 ms per 1,000 connections before the next scan, far longer than the scan
                 // itself takes.
-                self.none_until = now + RANKED_FOR.min(Duration::from_millis(wide(most / 1_000)));
+                self.none_until = now + RANKED_FOR.min(Duration::from_millis(to_u64(most / 1_000)));
                 return None;
             };
             if conns.get(conn).is_some_and(|entry| rank(entry, now) == Some(was)) {

@@ -303,7 +303,7 @@ impl Attempt {
 
 /// Returns `true` if the request uses connection-bound authentication.
 fn is_sticky(call: &PendingCall) -> bool {
-    call.head.fields.get(rules::CONNECTION).is_some()
+    call.head.fields.get(rules::CONNECTION_ID_HEADER).is_some()
 }
 
 /// How long a connection must stay open to count as served. A proxy in front of a dead host closes

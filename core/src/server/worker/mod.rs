@@ -459,7 +459,7 @@ impl Machine for Worker {
     fn poll(&mut self) -> Option<Action<Message>> {
         let was_truncated =
             |conn| self.conns.get(conn).is_some_and(|one| one.connection().was_truncated());
-        host::retract_finish(&mut self.actions, was_truncated);
+        host::cancel_pending_fin(&mut self.actions, was_truncated);
         while self.actions.is_empty() && self.step() {}
         if self.actions.is_empty() {
             debug_assert!(self.health.is_idle() || self.loads.total() > 0, "an attempt leaked");

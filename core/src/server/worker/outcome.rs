@@ -127,7 +127,7 @@ impl Stage {
         expects_data: impl FnOnce() -> bool,
     ) -> Outcome {
         // Two bytes are enough to tell data from PostgreSQL's one-byte answer.
-        let bytes = summary.first.into_iter().cycle().take(summary.payload.min(2)).collect();
+        let bytes = summary.first_byte.into_iter().cycle().take(summary.payload.min(2)).collect();
         let data = StreamEvent::Data { bytes, end: summary.fin };
         match self.on_callee_event(&data, || true, expects_data) {
             (None, None) if summary.reset => {

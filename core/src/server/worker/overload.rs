@@ -5,7 +5,7 @@ use super::Worker;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::server::connection::Role;
 use crate::server::message::ToNode;
 
@@ -44,8 +44,8 @@ impl Worker {
     /// Expires one in [`SHED_ONE_IN`] candidates. The first is random, so that a connection that
     /// cannot move is not selected every time.
     fn expire_some(&mut self, candidates: &[ConnId]) {
-        let first = self.rebalance_rng.below(wide(candidates.len().min(SHED_ONE_IN)));
-        for conn in candidates.iter().skip(narrow(first)).step_by(SHED_ONE_IN) {
+        let first = self.rebalance_rng.below(to_u64(candidates.len().min(SHED_ONE_IN)));
+        for conn in candidates.iter().skip(to_usize(first)).step_by(SHED_ONE_IN) {
             self.expire(*conn);
         }
     }

@@ -47,7 +47,7 @@ impl Worker {
     pub(super) fn send_ping(&mut self, bypassing: &PendingCall, target: Target) {
         let (endpoint, mut fields) = (bypassing.endpoint.clone(), Fields::new());
         // The agent's access rule may require the client's address.
-        for name in ["host", rules::CLIENT] {
+        for name in ["host", rules::CLIENT_IP_HEADER] {
             if let Some(value) = bypassing.head.fields.get(name) {
                 fields.push(name.as_bytes(), value);
             }

@@ -141,10 +141,10 @@ impl Worker {
         let (now, Admitted { key, answer, token, shortcut, origin }) = (self.clock.now(), admitted);
         let may = self.shortcuts.may_splice(&key) && self.tunnels_of(&key) > 0;
         if let Some(shortcut) =
-            shortcut.filter(|one| may && self.is_healthy(Target::Node(one.first)))
+            shortcut.filter(|one| may && self.is_healthy(Target::Node(one.entry_node)))
             && let Some(Kind::Agent(agent)) = self.conns.get_mut(conn).map(|one| &mut one.kind)
             && let Some((peer, early, outbox)) = agent.switch_to_raw(now, answer)
-            && let Some((other, to, seed)) = self.dial_peer(shortcut.first)
+            && let Some((other, to, seed)) = self.dial_peer(shortcut.entry_node)
         {
             let mut more = Fields::new();
             shortcut.push(&mut more);
@@ -164,7 +164,7 @@ impl Worker {
             if let Some(entry) = self.conns.get_mut(conn) {
                 entry.kind = Kind::Splice(Box::new(half));
             }
-            self.shortcuts.splices.insert(conn, (shortcut.first, key));
+            self.shortcuts.splices.insert(conn, (shortcut.entry_node, key));
             self.count(other);
             self.conns.touch(other);
         } else {

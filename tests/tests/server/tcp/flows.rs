@@ -3,7 +3,7 @@
 use data_encoding::HEXLOWER;
 use pico_core::Instant;
 use pico_core::id::{ConnId, ConnIds, Side};
-use pico_core::internal::udp::{Arrival, Decoder, FlowKey, Flows, Loss};
+use pico_core::internal::udp::{Decoder, DropReason, FlowKey, Flows, ReceiveOutcome};
 use std::time::Duration;
 
 struct Table {
@@ -18,14 +18,14 @@ impl Table {
         Self { flows, ids, now: Instant::ZERO }
     }
 
-    fn send(&mut self, port: usize, peer: &str) -> Arrival {
+    fn send(&mut self, port: usize, peer: &str) -> ReceiveOutcome {
         let key = FlowKey { port, local: None, peer: peer.parse().unwrap() };
         self.flows.receive(self.now, key, b"hi", || self.ids.issue())
     }
 
     /// Returns the new flow and the evicted one.
     fn open(&mut self, port: usize, peer: &str) -> Option<(ConnId, Option<ConnId>)> {
-        let Arrival::Opened { conn, evicted } = self.send(port, peer) else { return None };
+        let ReceiveOutcome::Opened { conn, evicted } = self.send(port, peer) else { return None };
         Some((conn, evicted))
     }
 
@@ -50,8 +50,8 @@ impl Table {
         self.now = self.now + Duration::from_millis(millis);
     }
 
-    fn lost(&self, loss: Loss) -> u64 {
-        self.flows.losses.0[loss as usize]
+    fn lost(&self, loss: DropReason) -> u64 {
+        self.flows.drops.0[loss as usize]
     }
 }
 
@@ -77,7 +77,7 @@ fn a_datagram_that_has_waited_too_long_is_dropped_and_counted() {
     table.send(0, "192.0.2.1:1");
     table.pass(60);
     assert_eq!(table.flows.read(table.now, conn).unwrap(), &b"\0\x02hi"[..]);
-    assert_eq!((table.flows.read(table.now, conn), table.lost(Loss::Congestion)), (None, 1));
+    assert_eq!((table.flows.read(table.now, conn), table.lost(DropReason::Congestion)), (None, 1));
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn a_flood_evicts_unanswered_flows_and_never_an_assured_one() {
         table.reply(conn, 1);
         table.send(0, peer);
     }
-    assert_eq!((table.open(0, "192.0.2.6:1"), table.lost(Loss::FlowLimit)), (None, 1));
+    assert_eq!((table.open(0, "192.0.2.6:1"), table.lost(DropReason::FlowLimit)), (None, 1));
 }
 
 #[test]
@@ -101,7 +101,7 @@ fn a_port_cannot_keep_more_than_its_share_of_a_full_table() {
     let mut table = Table::new(4);
     (0..4).for_each(|port| _ = table.assured(0, &format!("192.0.2.1:{port}")));
     (0..9).for_each(|port| _ = table.open(1, &format!("192.0.2.2:{port}")));
-    assert_eq!([0, 1].map(|port| table.flows.of_port(port).count()), [2, 2]);
+    assert_eq!([0, 1].map(|port| table.flows.flows_on_port(port).count()), [2, 2]);
 }
 
 #[test]
@@ -137,5 +137,5 @@ fn replies_are_limited_by_address_and_far_more_until_the_client_answers() {
     // Replies in proportion to the requests pass the limit.
     (0..100).for_each(|_| _ = table.send(0, "192.0.2.1:1"));
     assert_eq!(table.reply(forged, 2_000), 8);
-    assert!(table.lost(Loss::ReplyLimit) > 5_000);
+    assert!(table.lost(DropReason::ReplyLimit) > 5_000);
 }

@@ -12,7 +12,7 @@ pub(crate) use support::check_support;
 use super::ready::Ready;
 use crate::sys::platform::Platform;
 use pico_core::Instant;
-use pico_core::internal::udp::{Loss, Losses};
+use pico_core::internal::udp::{DropCounts, DropReason};
 use std::mem;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -22,21 +22,21 @@ pub(crate) struct Udp<P: Platform> {
     pub(super) now: Instant,
     pub(super) ports: Ports<P>,
     /// The datagrams that the sockets to services have dropped in this turn.
-    losses: Losses,
+    losses: DropCounts,
     /// The space for one batch of datagrams. It is allocated on first use.
     buffer: Vec<u8>,
 }
 
 impl<P: Platform> Udp<P> {
     pub(super) fn new(ready: &Arc<Ready>) -> Self {
-        let (ports, losses) = (Ports::new(ready), Losses::default());
+        let (ports, losses) = (Ports::new(ready), DropCounts::default());
         Self { now: Instant::ZERO, ports, losses, buffer: Vec::new() }
     }
 
     /// Adds the datagrams that this turn has dropped to the process's counters.
     pub(super) fn publish_losses(&mut self) {
         for own in [&mut self.losses].into_iter().chain(self.ports.losses()) {
-            if *own != Losses::default() {
+            if *own != DropCounts::default() {
                 for (total, count) in DROPPED.iter().zip(mem::take(own).0) {
                     total.fetch_add(count, Ordering::Relaxed);
                 }
@@ -47,7 +47,7 @@ impl<P: Platform> Udp<P> {
 
 /// Iterates over the number of datagrams that the process has dropped, by cause.
 pub(crate) fn dropped() -> impl Iterator<Item = (&'static str, u64)> {
-    Loss::NAMES.into_iter().zip(DROPPED.iter().map(|count| count.load(Ordering::Relaxed)))
+    DropReason::NAMES.into_iter().zip(DROPPED.iter().map(|count| count.load(Ordering::Relaxed)))
 }
 
 /// Returns space for `count` datagrams. The system maps only the pages that datagrams reach.
@@ -58,7 +58,8 @@ fn space(buffer: &mut Vec<u8>, count: usize) -> &mut [u8] {
     buffer
 }
 
-static DROPPED: [AtomicU64; Loss::NAMES.len()] = [const { AtomicU64::new(0) }; Loss::NAMES.len()];
+static DROPPED: [AtomicU64; DropReason::NAMES.len()] =
+    [const { AtomicU64::new(0) }; DropReason::NAMES.len()];
 
 /// The space for the largest datagram.
 const DATAGRAM_BYTES: usize = 1 << 16;

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::ConnectionInfo;
 use pico_core::id::{ConnId, ConnIds};
-use pico_core::internal::udp::{Arrival, FlowKey, Flows, Losses};
+use pico_core::internal::udp::{DropCounts, FlowKey, Flows, ReceiveOutcome};
 use pico_core::routing::EndpointId;
 use quinn_udp::{RecvMeta, Transmit, UdpSocketState};
 use std::collections::BTreeMap;
@@ -74,11 +74,13 @@ impl<P: Platform> Ports<P> {
     /// Closes the ports whose addresses match. Returns their flows, which the driver must close.
     pub(crate) fn close(&mut self, matches: impl Fn(SocketAddr) -> bool) -> Vec<ConnId> {
         let closed = self.open.extract_if(.., |_, port| matches(port.address));
-        closed.flat_map(|(at, _)| self.flows.iter().flat_map(move |it| it.of_port(at))).collect()
+        closed
+            .flat_map(|(at, _)| self.flows.iter().flat_map(move |it| it.flows_on_port(at)))
+            .collect()
     }
 
-    pub(super) fn losses(&mut self) -> Option<&mut Losses> {
-        self.flows.as_mut().map(|flows| &mut flows.losses)
+    pub(super) fn losses(&mut self) -> Option<&mut DropCounts> {
+        self.flows.as_mut().map(|flows| &mut flows.drops)
     }
 }
 
@@ -116,9 +118,9 @@ impl<P: Platform> Udp<P> {
                 let datagrams = slot.get(..meta.len).unwrap_or_default().chunks(meta.stride.max(1));
                 for datagram in datagrams.chain((meta.len == 0).then_some(&[][..])) {
                     match flows.receive(self.now, key, datagram, || ids.issue()) {
-                        Arrival::Handled => {}
-                        Arrival::Readable(conn) => wake(conn),
-                        Arrival::Opened { conn, evicted } => {
+                        ReceiveOutcome::Handled => {}
+                        ReceiveOutcome::Readable(conn) => wake(conn),
+                        ReceiveOutcome::Opened { conn, evicted } => {
                             let peer =
                                 SocketAddr::new(key.peer.ip().to_canonical(), key.peer.port());
                             opened.push(Opened { conn, peer, info: port.info(&key), evicted });

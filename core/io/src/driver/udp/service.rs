@@ -8,7 +8,7 @@ use crate::transport::stream::{self, Stop};
 use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::Fault;
-use pico_core::internal::udp::{Decoder, Loss, Queue};
+use pico_core::internal::udp::{Decoder, DropReason, Queue};
 use std::io::{self, Read as _};
 use std::net::SocketAddr;
 use std::task::{Context, Poll, Waker};
@@ -80,7 +80,7 @@ impl<P: Platform> stream::Socket for Io<'_, P> {
         for piece in outbox.pieces() {
             decoder.push(piece, |datagram| {
                 if let Err(error) = socket.send(datagram) {
-                    self.udp.losses.add(Loss::Socket, 1);
+                    self.udp.losses.add(DropReason::Socket, 1);
                     *failure = failure.or(refusal(&error));
                 }
             });

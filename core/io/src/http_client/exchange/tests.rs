@@ -21,7 +21,8 @@ impl Scene {
         let mut scene = Self { client, now: Instant::ZERO, events };
         let addresses: Vec<_> = addresses.iter().map(|text| text.parse().unwrap()).collect();
         let head = RequestHead::new(http::Method::POST, b"/", Fields::new());
-        let pending = Pending { race: Race::new(&addresses), head, body: None, events: sender };
+        let pending =
+            Pending { race: AddressRace::new(&addresses), head, body: None, events: sender };
         scene.handle(Input::Letter(Command::Send(1, Box::new(pending))));
         scene
     }

@@ -9,7 +9,7 @@ use bytes::BytesMut;
 use pico_core::Outbox;
 use pico_core::host::{ConnectionInfo, Fault, HandshakeFailure, Input, Notice, Port};
 use pico_core::id::ConnId;
-use pico_core::internal::client_hello::Parsed;
+use pico_core::internal::client_hello::ParseResult;
 use pico_core::log_event::{HandshakeError, ProxyError};
 use std::collections::VecDeque;
 use std::mem;
@@ -400,8 +400,11 @@ impl Channel {
             return None;
         };
         let Some(HandshakeError::Tls(error)) = tls.cut() else { return None };
-        let name =
-            if let Parsed::Name(name) = &tls.server_name { Some(name.clone()) } else { None };
+        let name = if let ParseResult::ServerName(name) = &tls.server_name {
+            Some(name.clone())
+        } else {
+            None
+        };
         Some(Notice::HandshakeFailed(Box::new(HandshakeFailure::new(port, peer, name, error))))
     }
 

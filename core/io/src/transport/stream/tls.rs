@@ -7,7 +7,7 @@ use crate::log;
 use crate::transport::tls::Rejection;
 use bytes::{Buf as _, Bytes, BytesMut};
 use pico_core::Outbox;
-use pico_core::internal::client_hello::{self, Parsed};
+use pico_core::internal::client_hello::{self, ParseResult};
 use pico_core::log_event::{HandshakeError, TlsError};
 use rustls::client::UnbufferedClientConnection;
 use rustls::pki_types::ServerName;
@@ -43,7 +43,7 @@ pub struct Tls {
     /// The explanation of the failure, if a certificate or a setting caused it.
     pub(crate) rejection: Option<Box<Rejection>>,
     /// The server name (SNI) of the client during the handshake. rustls does not expose it.
-    pub(super) server_name: Parsed,
+    pub(super) server_name: ParseResult,
 }
 
 enum Side {
@@ -104,9 +104,9 @@ impl Tls {
     fn new(side: Side) -> Self {
         Self {
             server_name: if matches!(side, Side::Server(_)) {
-                Parsed::Need(1)
+                ParseResult::Incomplete(1)
             } else {
-                Parsed::NoName
+                ParseResult::NoServerName
             },
             side,
             stage: Stage::Fresh,
@@ -217,12 +217,14 @@ impl Tls {
             if self.stage == Stage::Fresh && !self.inbox.bytes.is_empty() {
                 self.stage = Stage::Handshake;
             }
-            if matches!(self.server_name, Parsed::Need(size) if size <= self.inbox.bytes.len()) {
+            if matches!(self.server_name, ParseResult::Incomplete(size)
+                if size <= self.inbox.bytes.len())
+            {
                 self.server_name = client_hello::parse(&self.inbox.bytes);
             }
             let step = self.step(output, &mut bytes);
             if self.stage == Stage::Handshake && !self.common().is_handshaking() {
-                (self.stage, self.server_name) = (Stage::Open, Parsed::NoName);
+                (self.stage, self.server_name) = (Stage::Open, ParseResult::NoServerName);
                 self.records_left = self.records_max() / 2;
                 let certificate = self.certificate();
                 self.events.extend([Event::Open, Event::Negotiated(certificate)]);

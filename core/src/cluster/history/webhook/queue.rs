@@ -29,7 +29,8 @@ impl Queue {
     /// Adds an endpoint, unless it is already waiting.
     pub(super) fn push(&mut self, now: Instant, endpoint: EndpointId, failures: u32) {
         if self.members.insert(endpoint.clone()) {
-            let is_backlog = self.tenants.of(endpoint.tenant_name()) >= Delivery::CONCURRENCY;
+            let is_backlog =
+                self.tenants.amount_of(endpoint.tenant_name()) >= Delivery::CONCURRENCY;
             self.tenants.add(endpoint.tenant_name(), 1);
             self.order.insert((failures, is_backlog, Reverse(now), endpoint));
         }

@@ -5,7 +5,7 @@ use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
-use crate::basics::varint::wide;
+use crate::basics::varint::to_u64;
 use crate::cluster::management::{Registry, epoch};
 use crate::cluster::records::{self, Kind, WriteError};
 use crate::proxy::traffic::{Batch, Totals};
@@ -81,7 +81,7 @@ impl Ledger {
         self.write(self.step_size, registry, records);
         // Every node receives every write, so a large cluster pauses between rounds.
         let seconds = if self.round.is_empty() { (peers / 2).clamp(1, 10) } else { 1 };
-        self.next_step = now + Duration::from_secs(wide(seconds));
+        self.next_step = now + Duration::from_secs(to_u64(seconds));
     }
 
     /// Writes all usage now. Returns the number of writes.

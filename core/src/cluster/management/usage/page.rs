@@ -21,9 +21,9 @@ impl Page {
     pub(super) fn decode(record: &Record) -> Option<Self> {
         let (mut cursor, mut page) = (Cursor::new(record.value.as_ref()?), Self::default());
         while !cursor.is_empty() {
-            let day = cursor.number().ok().filter(|day| (1..=31).contains(day))?;
-            let writer = u32::from_be_bytes(cursor.array().ok()?);
-            let mut next = || cursor.number().ok();
+            let day = cursor.read_varint().ok().filter(|day| (1..=31).contains(day))?;
+            let writer = u32::from_be_bytes(cursor.read_array().ok()?);
+            let mut next = || cursor.read_varint().ok();
             let (requests, connections, bytes_in, bytes_out) = (next()?, next()?, next()?, next()?);
             page.0.insert((day, writer), Totals { requests, connections, bytes_in, bytes_out });
         }
@@ -40,7 +40,7 @@ impl Page {
             varint::put(&mut out, *day);
             out.extend(writer.to_be_bytes());
             for count in [it.requests, it.connections, it.bytes_in, it.bytes_out] {
-                varint::put(&mut out, count.min(varint::END - 1));
+                varint::put(&mut out, count.min(varint::VALUE_LIMIT - 1));
             }
         }
         out

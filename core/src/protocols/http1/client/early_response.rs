@@ -4,7 +4,7 @@
 //! responding (RFC 9110, section 7.5), so the client keeps sending that body.
 
 use super::{Action, Machine};
-use crate::protocols::http1::connection::{Reading, Writing};
+use crate::protocols::http1::connection::{ReadState, WriteState};
 use bytes::BytesMut;
 
 impl Machine {
@@ -12,8 +12,8 @@ impl Machine {
     /// request body. More data or FIN from the server shows that it does not.
     pub(super) fn request_outlives_response(&self) -> bool {
         let conn = &self.conn;
-        matches!((&conn.reading, conn.writing), (Reading::Done, Writing::Body(_)))
-            && self.exchange.accepted
+        matches!((&conn.read_state, conn.write_state), (ReadState::Done, WriteState::Body(_)))
+            && self.exchange.is_body_accepted
             && !conn.eof
             && conn.input.is_empty()
     }
@@ -23,9 +23,9 @@ impl Machine {
     /// closes without reading the request body always causes such a reset.
     pub(crate) fn end_rejection_on_reset(&mut self) {
         let conn = &mut self.conn;
-        let open = matches!(&conn.reading, Reading::Body(decoder) if decoder.ends_at_close());
-        if self.exchange.refused && open && conn.input.is_empty() {
-            conn.reading = Reading::Done;
+        let open = matches!(&conn.read_state, ReadState::Body(decoder) if decoder.ends_at_close());
+        if self.exchange.is_body_rejected && open && conn.input.is_empty() {
+            conn.read_state = ReadState::Done;
             conn.actions.push_back(Action::Data { bytes: BytesMut::new(), end: true });
         }
     }
@@ -35,7 +35,8 @@ impl Machine {
     /// the request body.
     pub(super) fn switches_early(&self) -> bool {
         let conn = &self.conn;
-        let owes = !self.exchange.offered.is_empty() && matches!(conn.writing, Writing::Body(_));
+        let owes = !self.exchange.offered_upgrades.is_empty()
+            && matches!(conn.write_state, WriteState::Body(_));
         let has_capacity = !conn.eof && conn.input.len() < conn.limits.head_bytes;
         owes && has_capacity
             && matches!(conn.input.get(..12), Some(b"HTTP/1.1 101" | b"HTTP/1.0 101"))

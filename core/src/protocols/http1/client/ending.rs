@@ -3,7 +3,7 @@
 use super::{Action, Machine};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::http1::connection::{Activity, Reading, Timer, Writing};
+use crate::protocols::http1::connection::{Activity, ReadState, Timer, WriteState};
 use crate::protocols::http1::defect::{Cause, Defect};
 
 impl Machine {
@@ -11,31 +11,31 @@ impl Machine {
     /// was fully sent and keep-alive applies. Otherwise it is closed.
     pub(super) fn end_exchange(&mut self) {
         let sent = self.conn.outbox.is_empty();
-        match (&self.conn.reading, self.conn.writing) {
-            (Reading::Done, Writing::Done) if !sent && !self.conn.eof => {}
-            (Reading::Done, Writing::Done) if self.exchange.persist && sent => {
-                self.conn.reading = Reading::Idle;
-                self.conn.writing = Writing::Idle;
+        match (&self.conn.read_state, self.conn.write_state) {
+            (ReadState::Done, WriteState::Done) if !sent && !self.conn.eof => {}
+            (ReadState::Done, WriteState::Done) if self.exchange.keep_alive && sent => {
+                self.conn.read_state = ReadState::Idle;
+                self.conn.write_state = WriteState::Idle;
                 self.reused = true;
                 self.conn.actions.push_back(Action::Idle);
                 self.read();
             }
-            (Reading::Done, Writing::Done) if sent => self.conn.close_by_fin(Reason::Closed),
+            (ReadState::Done, WriteState::Done) if sent => self.conn.close_by_fin(Reason::Closed),
             // Do not reuse the connection: if the server left the body unread, it would parse the
             // body as the next request. The exception is an NTLM or Negotiate challenge. That
             // connection belongs to one client, which must continue its authentication on it.
-            (Reading::Done, _) if self.request_outlives_response() => {
-                self.exchange.persist = self.exchange.refused;
+            (ReadState::Done, _) if self.request_outlives_response() => {
+                self.exchange.keep_alive = self.exchange.is_body_rejected;
             }
-            (Reading::Done, _) => self.conn.close(Reason::Closed),
-            (Reading::RawDone, Writing::RawDone) if sent => self.conn.close(Reason::Closed),
+            (ReadState::Done, _) => self.conn.close(Reason::Closed),
+            (ReadState::RawDone, WriteState::RawDone) if sent => self.conn.close(Reason::Closed),
             _ => {}
         }
     }
 
     /// Fails the exchange and closes the connection.
     pub(super) fn fail(&mut self, reason: Reason) {
-        self.fail_as(reason, self.exchange.sent || self.exchange.answered);
+        self.fail_as(reason, self.exchange.has_sent || self.exchange.has_response_bytes);
     }
 
     /// Handles an `Abort` input by canceling the current request.
@@ -44,15 +44,15 @@ impl Machine {
     /// reset would destroy it. In that case the last chunk is flushed and the connection is closed
     /// with FIN.
     pub(super) fn abort(&mut self) {
-        let uploaded = self.exchange.has_body && self.exchange.sent;
-        let whole = self.conn.writing == Writing::Done && self.conn.unreported == 0;
+        let uploaded = self.exchange.has_body && self.exchange.has_sent;
+        let whole = self.conn.write_state == WriteState::Done && self.conn.unreported_bytes == 0;
         if !(uploaded && whole && self.is_awaiting_head()) {
             self.conn.close(Reason::Canceled);
         } else if self.conn.outbox.is_empty() {
             self.conn.close_by_fin(Reason::Canceled);
         } else {
-            self.conn.reading = Reading::Done;
-            self.exchange.persist = false;
+            self.conn.read_state = ReadState::Done;
+            self.exchange.keep_alive = false;
         }
     }
 
@@ -66,7 +66,7 @@ impl Machine {
     /// byte arrived, the server is assumed to have closed it before it saw the request (RFC 9112,
     /// section 9.3.1).
     pub(super) fn close_lost(&mut self) {
-        let started = self.exchange.answered || self.exchange.sent && !self.reused;
+        let started = self.exchange.has_response_bytes || self.exchange.has_sent && !self.reused;
         self.defect =
             self.truncation_cause().filter(|_| started).map(Defect::for_response).map(Box::new);
         self.fail_as(Reason::ConnectionLost, started);
@@ -74,17 +74,17 @@ impl Machine {
 
     /// Returns which part of the response is missing when the connection ends.
     fn truncation_cause(&self) -> Option<Cause> {
-        match self.conn.reading {
-            Reading::Head(_) if self.conn.input.is_empty() => Some(Cause::Silence),
-            Reading::Head(_) => Some(Cause::ShortHead),
-            Reading::Body(_) => Some(Cause::ShortBody),
-            Reading::Idle
-            | Reading::Done
-            | Reading::Raw
-            | Reading::RawDone
-            | Reading::Offer
-            | Reading::Discard
-            | Reading::Closed => None,
+        match self.conn.read_state {
+            ReadState::Head(_) if self.conn.input.is_empty() => Some(Cause::Silence),
+            ReadState::Head(_) => Some(Cause::ShortHead),
+            ReadState::Body(_) => Some(Cause::ShortBody),
+            ReadState::Idle
+            | ReadState::Done
+            | ReadState::Raw
+            | ReadState::RawDone
+            | ReadState::UpgradePending
+            | ReadState::Discard
+            | ReadState::Closed => None,
         }
     }
 
@@ -105,25 +105,34 @@ impl Machine {
         if conn.is_closed() {
             return;
         }
-        let out = moved == Activity::Out;
+        let out = moved == Activity::Sent;
         let write = !conn.outbox.is_empty();
-        conn.time(Timer::Write, write, out, conn.limits.write_timeout);
-        let response = matches!(conn.reading, Reading::Head(_)) && !write;
-        conn.time(Timer::Head, response, out, conn.limits.response_timeout);
-        let rest = matches!((&conn.reading, conn.writing), (Reading::Done, Writing::Body(_)));
-        conn.time(Timer::Linger, rest && !write, out, conn.limits.stall_timeout);
+        conn.update_timer(Timer::Write, write, out, conn.limits.write_timeout);
+        let response = matches!(conn.read_state, ReadState::Head(_)) && !write;
+        conn.update_timer(Timer::Head, response, out, conn.limits.response_timeout);
+        let rest =
+            matches!((&conn.read_state, conn.write_state), (ReadState::Done, WriteState::Body(_)));
+        conn.update_timer(Timer::Linger, rest && !write, out, conn.limits.stall_timeout);
         let body = conn.wants_body();
         // A server that is reading the request is not idle, even if it has nothing to send.
-        conn.time(Timer::Body, body, out || moved == Activity::In, conn.limits.stall_timeout);
+        conn.update_timer(
+            Timer::Body,
+            body,
+            out || moved == Activity::Received,
+            conn.limits.stall_timeout,
+        );
     }
 
     fn fail_as(&mut self, reason: Reason, started: bool) {
-        match self.conn.reading {
-            Reading::Head(_) | Reading::Body(_) | Reading::Raw | Reading::RawDone => {
+        match self.conn.read_state {
+            ReadState::Head(_) | ReadState::Body(_) | ReadState::Raw | ReadState::RawDone => {
                 self.conn.actions.push_back(Action::Failed { reason, started });
             }
-            Reading::Idle | Reading::Done | Reading::Offer | Reading::Discard | Reading::Closed => {
-            }
+            ReadState::Idle
+            | ReadState::Done
+            | ReadState::UpgradePending
+            | ReadState::Discard
+            | ReadState::Closed => {}
         }
         self.conn.close(reason);
     }

@@ -12,10 +12,10 @@ mod ending;
 mod reading;
 mod writing;
 
-use super::connection::{Activity, Connection, Reading};
+use super::connection::{Activity, Connection, ReadState};
 use super::defect::Defect;
 use crate::basics::limits::Limits;
-use crate::basics::outbox::{Outbox, unpin};
+use crate::basics::outbox::{Outbox, release_read_buffer};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -126,15 +126,15 @@ pub struct Machine {
 struct Exchange {
     method: Method,
     /// Whether any byte of the request may have been sent.
-    sent: bool,
+    has_sent: bool,
     /// Whether any byte of a response has arrived.
-    answered: bool,
+    has_response_bytes: bool,
     /// The number of interim responses received so far.
-    interim: usize,
+    interim_count: usize,
     /// The upgrade protocols that the request offered.
-    offered: Vec<Vec<u8>>,
+    offered_upgrades: Vec<Vec<u8>>,
     /// Whether the connection can be reused for another request.
-    persist: bool,
+    keep_alive: bool,
     /// Whether the request has `Expect: 100-continue` and no 100 has arrived. A server that sends
     /// its final response without a 100 may treat the body as the next request (RFC 9110, section
     /// 10.1.1).
@@ -143,16 +143,16 @@ struct Exchange {
     has_body: bool,
     /// Whether the server may have rejected the request body: the request has a body, and the
     /// response status is not 2xx.
-    refused: bool,
+    is_body_rejected: bool,
     /// Whether the response's status and headers indicate that the server will read the rest of the
     /// request.
-    accepted: bool,
+    is_body_accepted: bool,
 }
 
 impl Machine {
     /// Creates the state machine for a newly opened connection.
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
-        let conn = Connection::new(now, limits, Reading::Idle);
+        let conn = Connection::new(now, limits, ReadState::Idle);
         Self { conn, exchange: Exchange::default(), reused: false, defect: None }
     }
 
@@ -180,17 +180,17 @@ impl Machine {
 
     /// Returns whether a new request can start.
     pub fn is_idle(&self) -> bool {
-        matches!(self.conn.reading, Reading::Idle)
+        matches!(self.conn.read_state, ReadState::Idle)
     }
 
     /// Returns whether any byte of the latest request may have reached the server.
     pub(crate) fn has_sent(&self) -> bool {
-        self.exchange.sent || self.conn.outbox.committed() > 0
+        self.exchange.has_sent || self.conn.outbox.committed() > 0
     }
 
     /// Returns whether all or part of the response is still outstanding.
     pub(crate) fn awaits_response(&self) -> bool {
-        matches!(self.conn.reading, Reading::Head(_) | Reading::Body(_))
+        matches!(self.conn.read_state, ReadState::Head(_) | ReadState::Body(_))
     }
 
     /// Takes over the connection after a 101 response, for a caller that implements the new
@@ -211,22 +211,22 @@ impl crate::Machine for Machine {
         }
         // Record whether the request may have been sent before handling the input. The input may
         // close the connection, which discards the outbox and with it that information.
-        self.exchange.sent = self.has_sent();
+        self.exchange.has_sent = self.has_sent();
         let moved = match input {
             Input::Received(bytes) if bytes.is_empty() => Activity::Neither,
             Input::Received(bytes) => {
                 self.receive(bytes);
-                Activity::In
+                Activity::Received
             }
             Input::Eof => {
                 self.conn.eof = true;
-                Activity::In
+                Activity::Received
             }
             Input::Lost => {
                 self.close_lost();
                 Activity::Neither
             }
-            Input::Sent(count) => self.sent(count),
+            Input::Sent(count) => self.on_sent(count),
             Input::Request { head, end, upgrade } => {
                 self.request(&head, end, upgrade);
                 Activity::Submitted
@@ -247,18 +247,18 @@ impl crate::Machine for Machine {
             }
             Input::Credit(count) => {
                 self.conn.credit = self.conn.credit.saturating_add(count);
-                if matches!(self.conn.reading, Reading::Head(_)) {
+                if matches!(self.conn.read_state, ReadState::Head(_)) {
                     return;
                 }
                 Activity::Neither
             }
         };
-        self.settle(moved);
+        self.advance(moved);
     }
 
     fn tick(&mut self, now: Instant) {
         let now = self.conn.clock.advance(now);
-        self.exchange.sent = self.has_sent();
+        self.exchange.has_sent = self.has_sent();
         while let Some(timer) = self.conn.timers.pop(now) {
             self.on_timeout(timer);
         }
@@ -275,17 +275,17 @@ impl crate::Machine for Machine {
 
 impl Machine {
     /// Parses buffered input, emits the resulting actions and updates the timers.
-    fn settle(&mut self, moved: Activity) {
+    fn advance(&mut self, moved: Activity) {
         self.read();
-        unpin(&mut self.conn.input);
-        self.conn.report_taken();
+        release_read_buffer(&mut self.conn.input);
+        self.conn.report_written();
         self.end_exchange();
         self.set_timers(moved);
     }
 
-    fn sent(&mut self, count: usize) -> Activity {
-        let moved = self.conn.sent(count);
-        self.exchange.sent |= moved == Activity::Out;
+    fn on_sent(&mut self, count: usize) -> Activity {
+        let moved = self.conn.on_sent(count);
+        self.exchange.has_sent |= moved == Activity::Sent;
         moved
     }
 }

@@ -3,7 +3,7 @@
 use super::{Action, Machine};
 use crate::basics::reason::Reason;
 use crate::protocols::head::ResponseHead;
-use crate::protocols::http1::connection::{BodyError, Connection, Reading, Writing};
+use crate::protocols::http1::connection::{BodyError, Connection, ReadState, WriteState};
 use crate::protocols::http1::defect::{Cause, Defect};
 use crate::protocols::http1::head::{self, HeadProgress, Syntax};
 use crate::protocols::http1::{framing, rules};
@@ -17,34 +17,34 @@ impl Machine {
     /// response to that request. For example, it may be a 408 with which the server closes an idle
     /// connection.
     pub(super) fn receive(&mut self, bytes: BytesMut) {
-        if self.reused && !self.exchange.sent {
+        if self.reused && !self.exchange.has_sent {
             return self.close_lost();
         }
-        self.exchange.answered = true;
+        self.exchange.has_response_bytes = true;
         self.conn.input.unsplit(bytes);
     }
 
     /// Processes as much buffered input as the current state and the flow-control credit allow.
     pub(super) fn read(&mut self) {
-        while match self.conn.reading {
-            Reading::Idle => self.read_idle(),
-            Reading::Head(ref mut start) => {
+        while match self.conn.read_state {
+            ReadState::Idle => self.read_idle(),
+            ReadState::Head(ref mut start) => {
                 let begun = start.skip_empty_line(&mut self.conn.input);
                 (begun || self.conn.eof) && !self.switches_early() && self.read_head()
             }
-            Reading::Body(_) => self.conn.read_body().unwrap_or_else(|broken| {
+            ReadState::Body(_) => self.conn.read_body().unwrap_or_else(|broken| {
                 self.reject_response(Defect::for_response(match broken {
                     BodyError::Invalid(_) => Cause::Chunk,
-                    BodyError::Short => Cause::ShortBody,
+                    BodyError::Truncated => Cause::ShortBody,
                 }));
                 false
             }),
-            Reading::Raw => self.conn.read_raw(),
-            Reading::Done
-            | Reading::RawDone
-            | Reading::Closed
-            | Reading::Offer
-            | Reading::Discard => false,
+            ReadState::Raw => self.conn.read_raw(),
+            ReadState::Done
+            | ReadState::RawDone
+            | ReadState::Closed
+            | ReadState::UpgradePending
+            | ReadState::Discard => false,
         } {}
     }
 
@@ -59,16 +59,16 @@ impl Machine {
     }
 
     fn read_head(&mut self) -> bool {
-        let Connection { reading, input, limits, eof, .. } = &mut self.conn;
-        let Reading::Head(start) = reading else { return false };
-        if start.search.is_new()
+        let Connection { read_state, input, limits, eof, .. } = &mut self.conn;
+        let ReadState::Head(start) = read_state else { return false };
+        if start.scanner.is_new()
             && let Ok((head, version)) =
                 head::parse_response(input, limits.head_bytes, false, limits)
         {
-            self.respond(head, version);
+            self.on_response_head(head, version);
             return true;
         }
-        let end = match start.search.find(input, limits.head_bytes, Syntax::Lenient) {
+        let end = match start.scanner.find(input, limits.head_bytes, Syntax::Lenient) {
             Ok(Some(end)) => end,
             Ok(None) => {
                 match (*eof, input.is_empty()) {
@@ -86,9 +86,9 @@ impl Machine {
                 return false;
             }
         };
-        let parsed = head::parse_response(input, end, start.search.is_folded(), limits);
+        let parsed = head::parse_response(input, end, start.scanner.is_folded(), limits);
         if let Ok((head, version)) = parsed {
-            self.respond(head, version);
+            self.on_response_head(head, version);
         } else {
             let head = input.get(..end).unwrap_or_default();
             let defect = Defect::diagnose_head(head, limits.head_fields);
@@ -98,41 +98,42 @@ impl Machine {
     }
 
     /// Handles a complete response head.
-    fn respond(&mut self, head: ResponseHead, version: Version) {
+    fn on_response_head(&mut self, head: ResponseHead, version: Version) {
         if !rules::connection_options_within_limit(&head.fields) {
             self.reject_response(Defect::for_header("Connection", Cause::Options));
         } else if head.status == StatusCode::SWITCHING_PROTOCOLS {
-            self.switch(head);
+            self.switch_protocols(head);
         } else if head.status.is_informational() {
-            self.respond_interim(head);
+            self.on_interim_response(head);
         } else {
-            self.respond_final(head, version);
+            self.on_final_response(head, version);
         }
     }
 
-    fn respond_interim(&mut self, head: ResponseHead) {
-        self.exchange.interim += 1;
-        if self.exchange.interim > INTERIM_MAX {
+    fn on_interim_response(&mut self, head: ResponseHead) {
+        self.exchange.interim_count += 1;
+        if self.exchange.interim_count > INTERIM_MAX {
             return self.reject_response(Defect::for_response(Cause::Interim));
         }
         self.exchange.awaits_continue &= head.status != StatusCode::CONTINUE;
-        self.conn.reading = Reading::Head(HeadProgress::default());
+        self.conn.read_state = ReadState::Head(HeadProgress::default());
         self.conn.actions.push_back(Action::Response { head, end: false });
     }
 
     /// Handles a 101 response: switches both directions to raw bytes if the request offered that
     /// upgrade.
-    fn switch(&mut self, head: ResponseHead) {
-        let granted = framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered);
-        if self.conn.writing != Writing::Awaiting || !granted {
+    fn switch_protocols(&mut self, head: ResponseHead) {
+        let granted =
+            framing::accepts_offered_upgrade(&head.fields, &self.exchange.offered_upgrades);
+        if self.conn.write_state != WriteState::Awaiting || !granted {
             return self.reject_response(Defect::for_header("Upgrade", Cause::Switch));
         }
-        self.conn.reading = Reading::Raw;
-        self.conn.writing = Writing::Raw;
+        self.conn.read_state = ReadState::Raw;
+        self.conn.write_state = WriteState::Raw;
         self.conn.actions.push_back(Action::Response { head, end: false });
     }
 
-    fn respond_final(&mut self, mut head: ResponseHead, version: Version) {
+    fn on_final_response(&mut self, mut head: ResponseHead, version: Version) {
         let says = |name| head.fields.get(name).is_some();
         let codings = head.fields.all("transfer-encoding").count();
         let doubtful = codings > usize::from(!says("content-length"));
@@ -146,18 +147,18 @@ impl Machine {
                 return self.reject_response(Defect::for_header("Content-Length", Cause::Length));
             }
         };
-        if self.conn.writing == Writing::Awaiting {
-            self.conn.writing = Writing::Done;
+        if self.conn.write_state == WriteState::Awaiting {
+            self.conn.write_state = WriteState::Done;
         }
         let persistent = framing::is_persistent(&head.fields, version);
         let clear =
             body != framing::Body::UntilClose && !self.exchange.awaits_continue && !doubtful;
-        self.exchange.persist &= persistent && clear;
+        self.exchange.keep_alive &= persistent && clear;
         let success = head.status.is_success();
-        let sending = self.exchange.persist && self.conn.writing != Writing::Done;
-        self.exchange.accepted = sending && rules::accepts_request_body(&head);
-        self.exchange.refused = self.exchange.has_body && !success;
-        self.conn.reading = Reading::after_head(body, &head.fields, Syntax::Lenient);
+        let sending = self.exchange.keep_alive && self.conn.write_state != WriteState::Done;
+        self.exchange.is_body_accepted = sending && rules::accepts_request_body(&head);
+        self.exchange.is_body_rejected = self.exchange.has_body && !success;
+        self.conn.read_state = ReadState::after_head(body, &head.fields, Syntax::Lenient);
         self.conn.actions.push_back(Action::Response { head, end: body.is_empty() });
     }
 }

@@ -4,7 +4,7 @@ use super::{Exchange, Machine};
 use crate::basics::reason::Reason;
 use crate::protocols::head::{RequestHead, elements};
 use crate::protocols::http1::body::{Encoder, LengthMismatch};
-use crate::protocols::http1::connection::{Reading, Writing};
+use crate::protocols::http1::connection::{ReadState, WriteState};
 use crate::protocols::http1::framing::{self, Body};
 use crate::protocols::http1::head::{self, HeadProgress};
 use crate::protocols::http1::rules;
@@ -18,14 +18,14 @@ impl Machine {
         self.exchange = Exchange {
             method: head.method.clone(),
             awaits_continue: !end && head.fields.has_token("expect", "100-continue"),
-            persist: true,
+            keep_alive: true,
             ..Exchange::default()
         };
         if upgrade {
             let offered = head.fields.all("upgrade").flat_map(elements).map(framing::protocol_name);
-            self.exchange.offered = offered.map(<[u8]>::to_vec).collect();
+            self.exchange.offered_upgrades = offered.map(<[u8]>::to_vec).collect();
         }
-        self.conn.reading = Reading::Head(HeadProgress::default());
+        self.conn.read_state = ReadState::Head(HeadProgress::default());
         self.conn.credit = 0;
         let bare = end || upgrade;
         let body = match framing::content_length(&head.fields) {
@@ -56,11 +56,11 @@ impl Machine {
         };
         head::reserve(&mut self.conn.outbox, &head.fields, body);
         head::put_request(&mut self.conn.outbox, head, keep, &[host, framing, connection, close]);
-        self.conn.writing = match (upgrade, end) {
-            (true, _) if body.is_empty() => Writing::Awaiting,
-            (false, true) => Writing::Done,
-            _ if self.exchange.awaits_continue => Writing::Body(Encoder::new(body)),
-            _ => Writing::Body(Encoder::after_head(body, &mut self.conn.outbox)),
+        self.conn.write_state = match (upgrade, end) {
+            (true, _) if body.is_empty() => WriteState::Awaiting,
+            (false, true) => WriteState::Done,
+            _ if self.exchange.awaits_continue => WriteState::Body(Encoder::new(body)),
+            _ => WriteState::Body(Encoder::after_head(body, &mut self.conn.outbox)),
         };
     }
 
@@ -70,8 +70,8 @@ impl Machine {
         match written {
             // The body of the upgrade request is complete. Wait for the response, because data of
             // the new protocol may follow if the server accepts.
-            Ok(true) if !self.exchange.offered.is_empty() && self.is_awaiting_head() => {
-                self.conn.writing = Writing::Awaiting;
+            Ok(true) if !self.exchange.offered_upgrades.is_empty() && self.is_awaiting_head() => {
+                self.conn.write_state = WriteState::Awaiting;
             }
             Ok(_) => {}
             Err(LengthMismatch) => self.fail(Reason::BadFraming),
@@ -79,6 +79,6 @@ impl Machine {
     }
 
     pub(super) fn is_awaiting_head(&self) -> bool {
-        matches!(self.conn.reading, Reading::Head(_))
+        matches!(self.conn.read_state, ReadState::Head(_))
     }
 }

@@ -14,7 +14,7 @@ use crate::basics::limits::Limits;
 use crate::basics::outbox::Outbox;
 use crate::basics::reason::Reason;
 use crate::protocols::http1::body::Encoder;
-use crate::protocols::http1::connection::{Activity, Reading, Timer, Writing};
+use crate::protocols::http1::connection::{Activity, ReadState, Timer, WriteState};
 use core::time::Duration;
 use http::Method;
 
@@ -22,25 +22,25 @@ impl Machine {
     /// Emits `Finished` if the request is complete and the response is fully sent. Returns whether
     /// the next request can start.
     pub(super) fn end_exchange(&mut self) -> bool {
-        if self.conn.writing != Writing::Done || self.is_duplex() {
+        if self.conn.write_state != WriteState::Done || self.is_duplex() {
             return false;
         }
-        if matches!(self.conn.reading, Reading::Body(_)) {
+        if matches!(self.conn.read_state, ReadState::Body(_)) {
             // The request outlived its response, but the client or the parent has given it up.
             self.end_response();
         }
         if !self.conn.outbox.is_empty() {
             return false;
         }
-        self.conn.writing = Writing::Idle;
-        if !matches!(self.conn.reading, Reading::Done) {
+        self.conn.write_state = WriteState::Idle;
+        if !matches!(self.conn.read_state, ReadState::Done) {
             return false;
         }
         self.conn.actions.push_back(Action::Finished);
         // If the response had no `Connection: close`, the client may already have sent another
         // request. Serve that request even while draining.
         let has_next_request = !matches!(&self.conn.input[..], [] | b"\r" | b"\r\n");
-        if !self.exchange.persist || self.draining && !has_next_request {
+        if !self.exchange.keep_alive || self.draining && !has_next_request {
             self.finish(Reason::Closed);
             self.discard_input();
             self.read();
@@ -54,7 +54,7 @@ impl Machine {
     /// client can read the response.
     pub(super) fn finish(&mut self, reason: Reason) {
         match self.lifecycle {
-            Lifecycle::Fresh | Lifecycle::Reused => {
+            Lifecycle::New | Lifecycle::Reused => {
                 self.lifecycle = Lifecycle::Closing(reason);
                 self.conn.actions.push_back(Action::Finish);
             }
@@ -65,21 +65,21 @@ impl Machine {
     /// Rejects the client's request. Emits `Malformed` to request an error response from the owner
     /// of this state machine, or aborts the response if it has already started.
     pub(super) fn reject(&mut self, reason: Reason) {
-        match self.conn.writing {
-            Writing::Idle | Writing::Awaiting => {
-                if matches!(self.conn.reading, Reading::Head(_))
+        match self.conn.write_state {
+            WriteState::Idle | WriteState::Awaiting => {
+                if matches!(self.conn.read_state, ReadState::Head(_))
                     && self.conn.input.starts_with(b"HEAD ")
                 {
                     // A response to HEAD has no body, even if the rest of the request is malformed.
                     self.exchange.method = Method::HEAD;
                 }
-                self.exchange.persist = false;
-                self.conn.writing = Writing::Awaiting;
+                self.exchange.keep_alive = false;
+                self.conn.write_state = WriteState::Awaiting;
                 self.conn.timers.clear(Timer::Head);
                 self.discard_input();
                 self.conn.actions.push_back(Action::Malformed(reason));
             }
-            Writing::Body(_) | Writing::Done | Writing::Raw | Writing::RawDone => {
+            WriteState::Body(_) | WriteState::Done | WriteState::Raw | WriteState::RawDone => {
                 self.cancel(reason);
                 self.abort(reason);
             }
@@ -90,25 +90,25 @@ impl Machine {
     /// body, an early FIN reveals the truncation, so queued data is still sent. In all other cases
     /// the connection is closed immediately.
     pub(super) fn abort(&mut self, reason: Reason) {
-        match self.conn.writing {
-            Writing::Body(Encoder::Length { .. } | Encoder::Chunked { .. }) => {
-                self.conn.writing = Writing::Done;
+        match self.conn.write_state {
+            WriteState::Body(Encoder::Length { .. } | Encoder::Chunked { .. }) => {
+                self.conn.write_state = WriteState::Done;
                 self.discard_input();
                 self.finish(reason);
             }
-            Writing::Idle
-            | Writing::Awaiting
-            | Writing::Body(Encoder::Nothing | Encoder::Empty | Encoder::UntilClose)
-            | Writing::Done
-            | Writing::Raw
-            | Writing::RawDone => self.conn.close(reason),
+            WriteState::Idle
+            | WriteState::Awaiting
+            | WriteState::Body(Encoder::NoBody | Encoder::Empty | Encoder::UntilClose)
+            | WriteState::Done
+            | WriteState::Raw
+            | WriteState::RawDone => self.conn.close(reason),
         }
     }
 
     /// Emits `Canceled` for the request in progress, if any. If the connection was lost, the
     /// reported reason is `Reason::Canceled`, because the client has abandoned its request.
     pub(super) fn cancel(&mut self, reason: Reason) {
-        if self.conn.writing != Writing::Idle {
+        if self.conn.write_state != WriteState::Idle {
             let gone = reason == Reason::ConnectionLost;
             let reported = if gone { Reason::Canceled } else { reason };
             self.conn.actions.push_back(Action::Canceled(reported));
@@ -125,7 +125,7 @@ impl Machine {
     /// The response to the previous request still reaches the client.
     pub(super) fn on_client_abandoned(&mut self) {
         self.cancel(Reason::ConnectionLost);
-        if self.conn.writing == Writing::Awaiting {
+        if self.conn.write_state == WriteState::Awaiting {
             // The outbox holds only interim responses, which the client will not read.
             self.conn.outbox = Outbox::new();
             self.conn.close_by_fin(Reason::ConnectionLost);
@@ -140,7 +140,7 @@ impl Machine {
     fn linger(&mut self, moved: Activity) {
         let (now, limits) = (self.conn.clock.now(), &self.conn.limits);
         let last = *self.discard_until.get_or_insert(now + limits.discard_timeout);
-        if moved == Activity::In || self.conn.timers.get(Timer::Linger).is_none() {
+        if moved == Activity::Received || self.conn.timers.get(Timer::Linger).is_none() {
             let pause =
                 if self.is_early && !self.draining { limits.body_timeout } else { Duration::ZERO };
             self.conn.timers.set(Timer::Linger, last.min(now + limits.linger_timeout.max(pause)));
@@ -153,12 +153,12 @@ impl Machine {
         if !self.conn.outbox.is_empty() {
             return;
         }
-        match (self.lifecycle, &self.conn.reading, self.conn.writing) {
-            (Lifecycle::Closing(reason), Reading::Discard, Writing::Idle) if self.conn.eof => {
+        match (self.lifecycle, &self.conn.read_state, self.conn.write_state) {
+            (Lifecycle::Closing(reason), ReadState::Discard, WriteState::Idle) if self.conn.eof => {
                 self.conn.close(reason);
             }
-            (Lifecycle::Closing(_), Reading::Discard, Writing::Idle) => self.linger(moved),
-            (_, Reading::RawDone, Writing::RawDone) => self.conn.close(Reason::Closed),
+            (Lifecycle::Closing(_), ReadState::Discard, WriteState::Idle) => self.linger(moved),
+            (_, ReadState::RawDone, WriteState::RawDone) => self.conn.close(Reason::Closed),
             _ => {}
         }
     }
@@ -167,14 +167,14 @@ impl Machine {
     pub(super) fn drain(&mut self) {
         self.draining = true;
         let soon = self.conn.clock.now() + self.conn.limits.linger_timeout;
-        match (&self.conn.reading, self.lifecycle) {
+        match (&self.conn.read_state, self.lifecycle) {
             // Wait briefly for the first request. A client that has just connected is about to send
             // one, and might not retry it elsewhere if the connection closes.
-            (Reading::Head(start), Lifecycle::Fresh) if !start.begun => {
+            (ReadState::Head(start), Lifecycle::New) if !start.has_started => {
                 let at = self.conn.timers.get(Timer::Head).unwrap_or(soon).min(soon);
                 self.conn.timers.set(Timer::Head, at);
             }
-            (Reading::Head(start), Lifecycle::Reused) if !start.begun => {
+            (ReadState::Head(start), Lifecycle::Reused) if !start.has_started => {
                 self.conn.timers.clear(Timer::Head);
                 self.discard_input();
                 self.finish(Reason::Closed);
@@ -188,12 +188,12 @@ impl Machine {
 
     /// Handles an expired timer.
     pub(super) fn on_timeout(&mut self, timer: Timer) {
-        match (timer, &self.conn.reading, self.lifecycle) {
-            (Timer::Head, Reading::Head(start), _) if start.begun => {
+        match (timer, &self.conn.read_state, self.lifecycle) {
+            (Timer::Head, ReadState::Head(start), _) if start.has_started => {
                 self.reject(Reason::HeadTimeout);
             }
             (Timer::Head, _, _) if self.draining => self.conn.close_by_fin(Reason::Draining),
-            (Timer::Head, _, Lifecycle::Fresh) => self.conn.close_by_fin(Reason::HeadTimeout),
+            (Timer::Head, _, Lifecycle::New) => self.conn.close_by_fin(Reason::HeadTimeout),
             (Timer::Head, _, _) => self.conn.close_by_fin(Reason::IdleTimeout),
             (Timer::Body, _, _) => self.reject(Reason::BodyTimeout),
             (Timer::Write, _, _) => {
@@ -214,18 +214,23 @@ impl Machine {
         let read_timeout = self.read_timeout();
         let conn = &mut self.conn;
         // A client that is reading the response body is not idle, even if it has nothing to send.
-        let listens = moved == Activity::Out && matches!(conn.writing, Writing::Body(_));
-        conn.time(Timer::Body, conn.wants_body(), listens || moved == Activity::In, read_timeout);
+        let listens = moved == Activity::Sent && matches!(conn.write_state, WriteState::Body(_));
+        conn.update_timer(
+            Timer::Body,
+            conn.wants_body(),
+            listens || moved == Activity::Received,
+            read_timeout,
+        );
         let write = !conn.outbox.is_empty();
-        conn.time(Timer::Write, write, moved == Activity::Out, conn.limits.write_timeout);
+        conn.update_timer(Timer::Write, write, moved == Activity::Sent, conn.limits.write_timeout);
         // The half-close timer detects a client that has disappeared after sending FIN. It is not
         // needed once the response is complete, because nothing is left to cancel. While data is
         // queued, the write timeout applies instead, and a client that is gone would reset the
         // connection.
-        let open = matches!(conn.writing, Writing::Awaiting | Writing::Body(_));
+        let open = matches!(conn.write_state, WriteState::Awaiting | WriteState::Body(_));
         let half = conn.eof && open && !write;
-        let any = matches!(moved, Activity::Out | Activity::Submitted);
-        conn.time(Timer::HalfClose, half, any, conn.limits.half_close_timeout);
+        let any = matches!(moved, Activity::Sent | Activity::Submitted);
+        conn.update_timer(Timer::HalfClose, half, any, conn.limits.half_close_timeout);
     }
 
     /// Returns the maximum wait for more of the request body. If the client is waiting for `100
@@ -233,8 +238,11 @@ impl Machine {
     /// `idle_timeout`, because the response timeout may be unlimited.
     fn read_timeout(&self) -> Duration {
         let Limits { body_timeout, response_timeout, idle_timeout, .. } = *self.conn.limits;
-        let continued_in =
-            if self.exchange.expects { response_timeout.min(idle_timeout) } else { Duration::ZERO };
+        let continued_in = if self.exchange.expects_continue {
+            response_timeout.min(idle_timeout)
+        } else {
+            Duration::ZERO
+        };
         body_timeout.saturating_add(continued_in)
     }
 }

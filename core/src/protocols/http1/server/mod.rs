@@ -11,10 +11,10 @@ mod ending;
 mod reading;
 mod writing;
 
-use super::connection::{Activity, Connection, Reading, Timer, Writing};
+use super::connection::{Activity, Connection, ReadState, Timer, WriteState};
 use super::head::HeadProgress;
 use crate::basics::limits::Limits;
-use crate::basics::outbox::{Outbox, unpin};
+use crate::basics::outbox::{Outbox, release_read_buffer};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -139,7 +139,7 @@ pub struct Machine {
     /// Whether the connection closes after the current exchange.
     draining: bool,
     /// Whether the next response gets `Connection: close`.
-    last: bool,
+    is_last_response: bool,
     /// Whether the client's FIN came without a TLS `close_notify`, and so could have been forged.
     truncated: bool,
     /// The most recent wall-clock time received as an input, for the `Date` header.
@@ -156,7 +156,7 @@ pub struct Machine {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Lifecycle {
     /// No request has arrived yet.
-    Fresh,
+    New,
     /// The connection has carried at least one request.
     Reused,
     /// The last response is queued and FIN is requested. Further input is discarded.
@@ -170,11 +170,11 @@ struct Exchange {
     version: Version,
     method: Method,
     /// Whether the connection can be reused for another request.
-    persist: bool,
+    keep_alive: bool,
     /// Whether the client may be waiting for `100 Continue` before sending the body.
-    expects: bool,
+    expects_continue: bool,
     /// Whether the request offers an upgrade.
-    offers: bool,
+    offers_upgrade: bool,
     /// Whether the parent needs the rest of the request body even after the end of the response.
     duplex: bool,
 }
@@ -182,14 +182,14 @@ struct Exchange {
 impl Machine {
     /// Creates the state machine for a newly accepted connection.
     pub fn new(now: Instant, limits: Arc<Limits>) -> Self {
-        let mut conn = Connection::new(now, limits, Reading::Head(HeadProgress::default()));
+        let mut conn = Connection::new(now, limits, ReadState::Head(HeadProgress::default()));
         conn.timers.set(Timer::Head, conn.clock.now() + conn.limits.head_timeout);
         Self {
             conn,
-            lifecycle: Lifecycle::Fresh,
+            lifecycle: Lifecycle::New,
             exchange: Exchange::default(),
             draining: false,
-            last: false,
+            is_last_response: false,
             truncated: false,
             unix_time: None,
             discard_until: None,
@@ -224,27 +224,27 @@ impl Machine {
     /// Returns whether the server is waiting for request body data, and the client is not waiting
     /// for `100 Continue`. `body_timeout` limits this wait.
     pub fn owes_body(&self) -> bool {
-        self.conn.wants_body() && !self.exchange.expects
+        self.conn.wants_body() && !self.exchange.expects_continue
     }
 
     /// Returns whether no exchange is in progress and the outbox is empty.
     pub fn is_idle(&self) -> bool {
-        let waits = matches!(&self.conn.reading, Reading::Head(start) if !start.begun);
-        waits && self.conn.writing == Writing::Idle && self.conn.outbox.is_empty()
+        let waits = matches!(&self.conn.read_state, ReadState::Head(start) if !start.has_started);
+        waits && self.conn.write_state == WriteState::Idle && self.conn.outbox.is_empty()
     }
 
     /// Returns whether progress depends on the client, which has to send a head or body, read the
     /// response, or close the connection.
     pub(crate) fn waits_for_client(&self) -> bool {
-        let no_exchange = self.conn.writing == Writing::Idle;
+        let no_exchange = self.conn.write_state == WriteState::Idle;
         no_exchange || self.owes_body() || !self.conn.outbox.is_empty()
     }
 
     /// Treats the request whose body just ended as an upgrade request: pauses reading until the
     /// response accepts or declines the upgrade.
     pub(crate) fn offer_upgrade(&mut self) {
-        if matches!(self.conn.reading, Reading::Done) {
-            (self.conn.reading, self.conn.credit) = (Reading::Offer, 0);
+        if matches!(self.conn.read_state, ReadState::Done) {
+            (self.conn.read_state, self.conn.credit) = (ReadState::UpgradePending, 0);
         }
     }
 
@@ -253,7 +253,7 @@ impl Machine {
     pub(crate) fn set_duplex(&mut self, now: Instant, duplex: bool) {
         if core::mem::replace(&mut self.exchange.duplex, duplex) && !duplex {
             self.conn.clock.advance(now);
-            self.settle(Activity::Neither);
+            self.advance(Activity::Neither);
         }
     }
 
@@ -274,15 +274,15 @@ impl Machine {
     }
 
     /// Parses buffered input, emits the resulting actions and updates the timers.
-    fn settle(&mut self, moved: Activity) {
+    fn advance(&mut self, moved: Activity) {
         while !self.conn.is_closed() {
             self.read();
-            self.conn.report_taken();
+            self.conn.report_written();
             if !self.end_exchange() {
                 break;
             }
         }
-        unpin(&mut self.conn.input);
+        release_read_buffer(&mut self.conn.input);
         self.check_closing(moved);
         self.set_timers(moved);
     }
@@ -300,33 +300,33 @@ impl crate::Machine for Machine {
         let moved = match input {
             Input::Received(bytes) => {
                 self.conn.input.unsplit(bytes);
-                Activity::In
+                Activity::Received
             }
             Input::Eof => {
                 self.conn.eof = true;
-                Activity::In
+                Activity::Received
             }
-            Input::Truncated if self.conn.writing != Writing::Raw => {
+            Input::Truncated if self.conn.write_state != WriteState::Raw => {
                 (self.conn.eof, self.truncated) = (true, true);
-                Activity::In
+                Activity::Received
             }
             Input::Truncated | Input::Lost => {
                 self.close_lost();
                 Activity::Neither
             }
-            Input::Sent(count) => self.conn.sent(count),
+            Input::Sent(count) => self.conn.on_sent(count),
             Input::Respond { head, end } => {
                 self.respond(&head, end);
                 Activity::Submitted
             }
             Input::Data { bytes, end } => {
                 let written = self.conn.write(bytes, end);
-                self.wrote(written);
+                self.after_write(written);
                 Activity::Submitted
             }
             Input::Trailers(fields) => {
                 let written = self.conn.write_end(Some(&fields));
-                self.wrote(written);
+                self.after_write(written);
                 Activity::Submitted
             }
             Input::Abort => {
@@ -338,7 +338,7 @@ impl crate::Machine for Machine {
                 Activity::Neither
             }
             Input::Last => {
-                self.last = true;
+                self.is_last_response = true;
                 Activity::Neither
             }
             Input::Wall(unix_time) => {
@@ -350,14 +350,14 @@ impl crate::Machine for Machine {
                 Activity::Neither
             }
         };
-        self.settle(moved);
+        self.advance(moved);
     }
 
     fn tick(&mut self, now: Instant) {
         let now = self.conn.clock.advance(now);
         while let Some(timer) = self.conn.timers.pop(now) {
             self.on_timeout(timer);
-            self.settle(Activity::Neither);
+            self.advance(Activity::Neither);
         }
     }
 

@@ -3,7 +3,7 @@
 use super::{Action, Exchange, Lifecycle, Machine, Request};
 use crate::basics::reason::Reason;
 use crate::protocols::head::{RequestHead, valid_name};
-use crate::protocols::http1::connection::{BodyError, Reading, Timer, Writing};
+use crate::protocols::http1::connection::{BodyError, ReadState, Timer, WriteState};
 use crate::protocols::http1::framing;
 use crate::protocols::http1::head::{self, HeadProgress, ParseError, Syntax};
 use bytes::BytesMut;
@@ -13,31 +13,33 @@ use http::{Method, Version};
 impl Machine {
     /// Processes as much buffered input as the current state and the flow-control credit allow.
     pub(super) fn read(&mut self) {
-        while match &self.conn.reading {
-            Reading::Head(start) => self.read_head(*start),
-            Reading::Body(_) => self.read_body(),
-            Reading::Raw => self.conn.read_raw(),
-            Reading::Discard => {
+        while match &self.conn.read_state {
+            ReadState::Head(start) => self.read_head(*start),
+            ReadState::Body(_) => self.read_body(),
+            ReadState::Raw => self.conn.read_raw(),
+            ReadState::Discard => {
                 self.conn.input = BytesMut::new();
                 false
             }
-            Reading::Idle | Reading::Offer | Reading::Done | Reading::RawDone | Reading::Closed => {
-                false
-            }
+            ReadState::Idle
+            | ReadState::UpgradePending
+            | ReadState::Done
+            | ReadState::RawDone
+            | ReadState::Closed => false,
         } {}
     }
 
     /// Clears the state of the previous request and waits for the next one.
     pub(super) fn await_head(&mut self) {
         self.exchange = Exchange::default();
-        self.conn.writing = Writing::Idle;
-        self.conn.reading = Reading::Head(HeadProgress::default());
+        self.conn.write_state = WriteState::Idle;
+        self.conn.read_state = ReadState::Head(HeadProgress::default());
         self.set_head_timer(self.conn.limits.idle_timeout);
     }
 
     /// Discards all further input from the client.
     pub(super) fn discard_input(&mut self) {
-        self.conn.reading = Reading::Discard;
+        self.conn.read_state = ReadState::Discard;
     }
 
     fn set_head_timer(&mut self, span: Duration) {
@@ -46,15 +48,15 @@ impl Machine {
 
     fn read_head(&mut self, mut start: HeadProgress) -> bool {
         if !start.skip_empty_line(&mut self.conn.input) {
-            self.conn.reading = Reading::Head(start);
+            self.conn.read_state = ReadState::Head(start);
             if self.conn.eof {
                 self.conn.close_by_fin(Reason::Closed);
             }
             return false;
         }
-        if !start.begun {
-            start.begun = true;
-            if self.lifecycle != Lifecycle::Fresh || self.draining {
+        if !start.has_started {
+            start.has_started = true;
+            if self.lifecycle != Lifecycle::New || self.draining {
                 self.set_head_timer(self.conn.limits.head_timeout);
             }
         }
@@ -63,13 +65,13 @@ impl Machine {
             self.reject(Reason::BadRequest);
             return true;
         }
-        if start.search.is_new() && self.parse(bytes_max).is_ok() {
+        if start.scanner.is_new() && self.parse(bytes_max).is_ok() {
             return true;
         }
-        match start.search.find(&self.conn.input, bytes_max, Syntax::Strict) {
+        match start.scanner.find(&self.conn.input, bytes_max, Syntax::Strict) {
             Ok(Some(end)) => self.parse(end).unwrap_or_else(|flaw| self.reject(flaw.reason())),
             Ok(None) => {
-                self.conn.reading = Reading::Head(start);
+                self.conn.read_state = ReadState::Head(start);
                 if self.conn.eof {
                     self.conn.close_by_fin(Reason::ConnectionLost);
                 }
@@ -77,7 +79,7 @@ impl Machine {
             }
             Err(ParseError::TooLarge) => {
                 let within = self.conn.input.get(..bytes_max).unwrap_or_default();
-                let target = start.search.is_in_first_line() && within.contains(&b' ');
+                let target = start.scanner.is_in_first_line() && within.contains(&b' ');
                 self.reject(if target { Reason::TargetTooLong } else { Reason::HeadTooLarge });
             }
             Err(ParseError::Malformed) => self.reject(Reason::BadRequest),
@@ -88,15 +90,15 @@ impl Machine {
     /// Parses a request head of at most `bytes_max` bytes and starts its exchange.
     fn parse(&mut self, bytes_max: usize) -> Result<(), ParseError> {
         let parsed = head::parse_request(&mut self.conn.input, bytes_max, &self.conn.limits);
-        parsed.map(|(head, version)| self.begin(head, version))
+        parsed.map(|(head, version)| self.begin_exchange(head, version))
     }
 
     /// Validates a parsed request head and starts its exchange.
-    fn begin(&mut self, head: RequestHead, version: Version) {
+    fn begin_exchange(&mut self, head: RequestHead, version: Version) {
         self.exchange = Exchange {
             version,
             method: head.method.clone(),
-            persist: framing::is_persistent(&head.fields, version),
+            keep_alive: framing::is_persistent(&head.fields, version),
             ..Exchange::default()
         };
         let connects = self.accepts_connect && head.method == Method::CONNECT;
@@ -110,12 +112,13 @@ impl Machine {
         };
         let upgrade = connects
             || framing::offers_upgrade(&head, version, body, self.conn.limits.replay_bytes);
-        let behind = Reading::after_head(body, &head.fields, Syntax::Strict);
-        self.conn.reading = if upgrade && body.is_empty() { Reading::Offer } else { behind };
-        self.exchange.offers = upgrade;
-        self.exchange.expects = framing::expects_continue(&head, version, body);
+        let behind = ReadState::after_head(body, &head.fields, Syntax::Strict);
+        self.conn.read_state =
+            if upgrade && body.is_empty() { ReadState::UpgradePending } else { behind };
+        self.exchange.offers_upgrade = upgrade;
+        self.exchange.expects_continue = framing::expects_continue(&head, version, body);
         self.lifecycle = Lifecycle::Reused;
-        self.conn.writing = Writing::Awaiting;
+        self.conn.write_state = WriteState::Awaiting;
         self.conn.credit = 0;
         self.conn.timers.clear(Timer::Head);
         let end = body.is_empty() && !upgrade;
@@ -124,8 +127,8 @@ impl Machine {
 
     /// Pauses reading after the body of an upgrade request. The end of the body is not signaled,
     /// because data of the new protocol may follow.
-    fn offer(&mut self) {
-        self.conn.reading = Reading::Offer;
+    fn pause_for_upgrade(&mut self) {
+        self.conn.read_state = ReadState::UpgradePending;
         if let Some(Action::Data { bytes, end }) = self.conn.actions.back_mut() {
             *end = false;
             if bytes.is_empty() {
@@ -139,18 +142,18 @@ impl Machine {
             Ok(more) => {
                 // A client that has started sending the body is no longer waiting for `100
                 // Continue`.
-                self.exchange.expects &= !more;
-                if self.exchange.offers && matches!(self.conn.reading, Reading::Done) {
-                    self.offer();
+                self.exchange.expects_continue &= !more;
+                if self.exchange.offers_upgrade && matches!(self.conn.read_state, ReadState::Done) {
+                    self.pause_for_upgrade();
                 }
                 return more;
             }
             Err(BodyError::Invalid(ParseError::Malformed)) => self.reject(Reason::BadFraming),
             Err(BodyError::Invalid(ParseError::TooLarge)) => self.reject(Reason::HeadTooLarge),
-            Err(BodyError::Short) => {
+            Err(BodyError::Truncated) => {
                 // A client that has received a response head may stop sending the body and still
                 // expect the rest of the response (RFC 9112, section 9.5).
-                if matches!(self.conn.writing, Writing::Idle | Writing::Awaiting) {
+                if matches!(self.conn.write_state, WriteState::Idle | WriteState::Awaiting) {
                     self.on_client_abandoned();
                 }
                 return false;

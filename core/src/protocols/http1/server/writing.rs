@@ -5,7 +5,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::body::{Encoder, LengthMismatch};
-use crate::protocols::http1::connection::{Reading, Timer, Writing};
+use crate::protocols::http1::connection::{ReadState, Timer, WriteState};
 use crate::protocols::http1::framing::{self, Body};
 use crate::protocols::http1::{head, rules};
 use http::{StatusCode, Version};
@@ -13,11 +13,11 @@ use http::{StatusCode, Version};
 impl Machine {
     /// Writes an interim or final response head.
     pub(super) fn respond(&mut self, head: &ResponseHead, end: bool) {
-        if self.conn.writing != Writing::Awaiting {
+        if self.conn.write_state != WriteState::Awaiting {
             return;
         }
         if head.status == StatusCode::SWITCHING_PROTOCOLS {
-            self.switch(head);
+            self.switch_protocols(head);
         } else if head.status.is_informational() {
             if head.status == StatusCode::CONTINUE {
                 self.start_body_timeout();
@@ -30,7 +30,7 @@ impl Machine {
 
     /// Handles the result of writing response data: ends a complete response, or aborts one whose
     /// length differs from the declared length.
-    pub(super) fn wrote(&mut self, written: Result<bool, LengthMismatch>) {
+    pub(super) fn after_write(&mut self, written: Result<bool, LengthMismatch>) {
         match written {
             Ok(true) => self.end_response(),
             Ok(false) => {}
@@ -41,7 +41,7 @@ impl Machine {
     /// Returns whether more of the request body can arrive and is needed after the response.
     pub(super) fn is_duplex(&self) -> bool {
         let gone = self.conn.eof && self.conn.input.is_empty();
-        self.exchange.duplex && matches!(self.conn.reading, Reading::Body(_)) && !gone
+        self.exchange.duplex && matches!(self.conn.read_state, ReadState::Body(_)) && !gone
     }
 
     /// Handles the end of the response. Any remaining request body is discarded, unless the parent
@@ -50,38 +50,38 @@ impl Machine {
         if self.is_duplex() {
             // An HTTP/1.0 client may need the FIN to see the end of the response. It can keep
             // sending on the half-closed connection.
-            if self.exchange.version == Version::HTTP_10 && !self.exchange.persist {
+            if self.exchange.version == Version::HTTP_10 && !self.exchange.keep_alive {
                 self.finish(Reason::Closed);
             }
             return;
         }
-        if matches!(self.conn.reading, Reading::Body(_)) {
+        if matches!(self.conn.read_state, ReadState::Body(_)) {
             self.is_early = true;
             self.discard_input();
         }
-        if !self.exchange.persist || matches!(self.conn.reading, Reading::Discard) {
+        if !self.exchange.keep_alive || matches!(self.conn.read_state, ReadState::Discard) {
             self.finish(Reason::Closed);
         }
     }
 
     fn respond_interim(&mut self, head: &ResponseHead) {
         let known = self.exchange.version == Version::HTTP_11;
-        if known && !matches!(self.conn.reading, Reading::Discard) {
+        if known && !matches!(self.conn.read_state, ReadState::Discard) {
             head::put_response(&mut self.conn.outbox, head, |name| !is_managed_header(name), &[]);
         }
     }
 
     /// Sends a 101 response and switches both directions to raw bytes. Closes the connection if the
     /// client did not offer an upgrade.
-    fn switch(&mut self, head: &ResponseHead) {
-        if !matches!(self.conn.reading, Reading::Offer) {
+    fn switch_protocols(&mut self, head: &ResponseHead) {
+        if !matches!(self.conn.read_state, ReadState::UpgradePending) {
             self.cancel(Reason::BadResponse);
             return self.conn.close(Reason::BadResponse);
         }
         let keep = |name: &[u8]| !is_managed_header(name) || is_upgrade(name);
         head::put_response(&mut self.conn.outbox, head, keep, &[CONNECTION_UPGRADE]);
-        self.conn.reading = Reading::Raw;
-        self.conn.writing = Writing::Raw;
+        self.conn.read_state = ReadState::Raw;
+        self.conn.write_state = WriteState::Raw;
         if self.truncated {
             self.close_lost();
         }
@@ -89,7 +89,7 @@ impl Machine {
 
     /// Records that the client no longer waits for `100 Continue`, and restarts the body timeout.
     fn start_body_timeout(&mut self) {
-        if core::mem::take(&mut self.exchange.expects) {
+        if core::mem::take(&mut self.exchange.expects_continue) {
             self.conn.timers.clear(Timer::Body);
         }
     }
@@ -110,9 +110,9 @@ impl Machine {
             (Body::Chunked, _) => b"Transfer-Encoding: chunked\r\n",
             (Body::None | Body::UntilClose | Body::Length(_), _) => b"",
         };
-        self.decide_persistence(head, body, end);
+        self.decide_keep_alive(head, body, end);
         self.start_body_timeout();
-        let connection: &[u8] = match (self.exchange.persist, old) {
+        let connection: &[u8] = match (self.exchange.keep_alive, old) {
             (false, _) => b"Connection: close\r\n",
             (true, true) => b"Connection: keep-alive\r\n",
             (true, false) => b"",
@@ -137,40 +137,40 @@ impl Machine {
             keep,
             &[date, framing, upgrade, connection],
         );
-        self.conn.writing = Writing::Body(Encoder::after_head(body, &mut self.conn.outbox));
+        self.conn.write_state = WriteState::Body(Encoder::after_head(body, &mut self.conn.outbox));
         if end {
             let written = self.conn.write_end(None);
-            self.wrote(written);
+            self.after_write(written);
         }
     }
 
     /// Decides at the start of a final response whether the connection can be reused.
-    fn decide_persistence(&mut self, head: &ResponseHead, body: Body, end: bool) {
+    fn decide_keep_alive(&mut self, head: &ResponseHead, body: Body, end: bool) {
         // A final response declines any offered upgrade, so the bytes after this request's body
         // belong to the next HTTP request.
-        self.exchange.offers = false;
-        if matches!(self.conn.reading, Reading::Offer) {
-            self.conn.reading = Reading::Done;
+        self.exchange.offers_upgrade = false;
+        if matches!(self.conn.read_state, ReadState::UpgradePending) {
+            self.conn.read_state = ReadState::Done;
         }
-        let early = match self.conn.reading {
-            Reading::Body(_) => {
+        let early = match self.conn.read_state {
+            ReadState::Body(_) => {
                 let fails = head.status.is_client_error() || head.status.is_server_error();
-                let unread = end && (self.exchange.expects || !self.exchange.duplex);
-                unread || fails && (self.exchange.expects || !rules::is_challenge(head))
+                let unread = end && (self.exchange.expects_continue || !self.exchange.duplex);
+                unread || fails && (self.exchange.expects_continue || !rules::is_challenge(head))
             }
-            Reading::Discard => true,
-            Reading::Idle
-            | Reading::Head(_)
-            | Reading::Offer
-            | Reading::Done
-            | Reading::Raw
-            | Reading::RawDone
-            | Reading::Closed => false,
+            ReadState::Discard => true,
+            ReadState::Idle
+            | ReadState::Head(_)
+            | ReadState::UpgradePending
+            | ReadState::Done
+            | ReadState::Raw
+            | ReadState::RawDone
+            | ReadState::Closed => false,
         };
         let gone = self.conn.eof && self.conn.input.is_empty();
-        let asked = self.draining || self.last && !rules::is_challenge(head);
+        let asked = self.draining || self.is_last_response && !rules::is_challenge(head);
         let last = early || gone || asked || body == Body::UntilClose;
-        self.exchange.persist &= !last;
+        self.exchange.keep_alive &= !last;
     }
 }
 

@@ -25,13 +25,13 @@ impl Decoder {
         while let Some(first) = block.first().copied() {
             match first {
                 0x80.. => {
-                    let index = integer(&mut block, 7)?;
+                    let index = decode_integer(&mut block, 7)?;
                     let (name, value) = self.table.get(index).ok_or(Malformed)?;
                     on_field(name, value);
                 }
                 0x20..0x40 if begun => return Err(Malformed),
                 0x20..0x40 => {
-                    let size = integer(&mut block, 5)?;
+                    let size = decode_integer(&mut block, 5)?;
                     if size > TABLE_BYTES {
                         return Err(Malformed);
                     }
@@ -40,7 +40,7 @@ impl Decoder {
                 }
                 _ => {
                     let kept = first >= 0x40;
-                    let name_len = self.literal(&mut block, if kept { 6 } else { 4 })?;
+                    let name_len = self.decode_literal(&mut block, if kept { 6 } else { 4 })?;
                     let (name, value) = self.text.split_at_checked(name_len).ok_or(Malformed)?;
                     on_field(name, value);
                     if kept {
@@ -58,24 +58,24 @@ impl Decoder {
 
     /// Decodes a literal field's name and value into the scratch buffer, and returns the length of
     /// the name.
-    fn literal(&mut self, block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
+    fn decode_literal(&mut self, block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
         self.text.clear();
-        match integer(block, prefix)? {
-            0 => string(block, &mut self.text)?,
+        match decode_integer(block, prefix)? {
+            0 => decode_string(block, &mut self.text)?,
             index => {
                 let (name, _) = self.table.get(index).ok_or(Malformed)?;
                 self.text.extend_from_slice(name);
             }
         }
         let name_len = self.text.len();
-        string(block, &mut self.text)?;
+        decode_string(block, &mut self.text)?;
         Ok(name_len)
     }
 }
 
 /// Decodes an HPACK integer that starts in the low `prefix` bits of its first byte (RFC 7541,
 /// section 5.1).
-fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
+fn decode_integer(block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
     let (first, mut rest) = block.split_first().ok_or(Malformed)?;
     let mask = (1_usize << prefix) - 1;
     let mut number = usize::from(*first) & mask;
@@ -101,9 +101,9 @@ fn integer(block: &mut &[u8], prefix: u32) -> Result<usize, Malformed> {
 }
 
 /// Decodes a string literal and appends it to `out` (RFC 7541, section 5.2).
-fn string(block: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
+fn decode_string(block: &mut &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
     let coded = block.first().is_some_and(|first| *first >= 0x80);
-    let len = integer(block, 7)?;
+    let len = decode_integer(block, 7)?;
     let (text, rest) = block.split_at_checked(len).ok_or(Malformed)?;
     *block = rest;
     if coded {

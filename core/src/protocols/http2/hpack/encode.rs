@@ -1,6 +1,6 @@
 //! Encoding of HPACK header blocks (RFC 7541, section 6).
 
-use super::table::{ENTRY_BYTES, Found, Table};
+use super::table::{ENTRY_BYTES, Match, Table};
 use super::{TABLE_BYTES, huffman};
 use crate::basics::prelude::*;
 
@@ -10,7 +10,7 @@ pub(in crate::protocols::http2) struct Encoder {
     table: Table,
     /// The smallest dynamic table size since the previous header block, or `None` if the size has
     /// not changed. The next block must signal this size to the peer.
-    smallest: Option<usize>,
+    min_table_size: Option<usize>,
 }
 
 impl Encoder {
@@ -18,7 +18,8 @@ impl Encoder {
     pub(in crate::protocols::http2) fn resize(&mut self, size_max: usize) {
         let size_max = size_max.min(TABLE_BYTES);
         if size_max != self.table.size_max() {
-            self.smallest = Some(self.smallest.map_or(size_max, |size| size.min(size_max)));
+            self.min_table_size =
+                Some(self.min_table_size.map_or(size_max, |size| size.min(size_max)));
             self.table.resize(size_max);
         }
     }
@@ -26,17 +27,17 @@ impl Encoder {
     /// Starts a header block, with dynamic table size updates if the size has changed. The smallest
     /// size comes first, because it determines which entries are evicted, and then the current size
     /// (RFC 7541, section 4.2).
-    pub(in crate::protocols::http2) fn begin(&mut self, out: &mut Vec<u8>) {
-        if let Some(smallest) = self.smallest.take() {
-            integer(smallest, 5, 0x20, out);
+    pub(in crate::protocols::http2) fn begin_block(&mut self, out: &mut Vec<u8>) {
+        if let Some(smallest) = self.min_table_size.take() {
+            encode_integer(smallest, 5, 0x20, out);
             if smallest != self.table.size_max() {
-                integer(self.table.size_max(), 5, 0x20, out);
+                encode_integer(self.table.size_max(), 5, 0x20, out);
             }
         }
     }
 
     /// Encodes one field. The name must be lowercase.
-    pub(in crate::protocols::http2) fn field(
+    pub(in crate::protocols::http2) fn encode_field(
         &mut self,
         name: &[u8],
         value: &[u8],
@@ -44,19 +45,19 @@ impl Encoder {
     ) {
         let found = self.table.find(name, value);
         let (prefix, pattern) = match (found, indexing(name, value)) {
-            (Found::Field(index), _) => return integer(index, 7, 0x80, out),
+            (Match::Field(index), _) => return encode_integer(index, 7, 0x80, out),
             (_, Indexing::Incremental) => (6, 0x40),
             (_, Indexing::Without) => (4, 0x00),
             (_, Indexing::Never) => (4, 0x10),
         };
         match found {
-            Found::Name(index) => integer(index, prefix, pattern, out),
-            Found::Field(_) | Found::Nothing => {
+            Match::Name(index) => encode_integer(index, prefix, pattern, out),
+            Match::Field(_) | Match::Nothing => {
                 out.push(pattern);
-                string(name, out);
+                encode_string(name, out);
             }
         }
-        string(value, out);
+        encode_string(value, out);
         if pattern == 0x40 {
             self.table.insert(name, value);
         }
@@ -89,7 +90,7 @@ fn indexing(name: &[u8], value: &[u8]) -> Indexing {
 
 /// Encodes an HPACK integer (RFC 7541, section 5.1). The integer starts in the low `prefix` bits of
 /// the first byte, and `pattern` supplies that byte's high bits.
-fn integer(mut number: usize, prefix: u32, pattern: u8, out: &mut Vec<u8>) {
+fn encode_integer(mut number: usize, prefix: u32, pattern: u8, out: &mut Vec<u8>) {
     let low = |bits: usize| u8::try_from(bits & 0xff).unwrap_or_default();
     let mask = (1_usize << prefix) - 1;
     if number < mask {
@@ -104,13 +105,13 @@ fn integer(mut number: usize, prefix: u32, pattern: u8, out: &mut Vec<u8>) {
     out.push(low(number));
 }
 
-fn string(text: &[u8], out: &mut Vec<u8>) {
+fn encode_string(text: &[u8], out: &mut Vec<u8>) {
     let len = huffman::encoded_len(text);
     if len < text.len() {
-        integer(len, 7, 0x80, out);
+        encode_integer(len, 7, 0x80, out);
         huffman::encode(text, out);
     } else {
-        integer(text.len(), 7, 0, out);
+        encode_integer(text.len(), 7, 0, out);
         out.extend_from_slice(text);
     }
 }

@@ -21,7 +21,7 @@ pub(super) fn decode(bits: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
             held |= u64::from(*byte) << (56 - count);
             count += 8;
         }
-        let (symbol, len) = symbol(held)?;
+        let (symbol, len) = decode_symbol(held)?;
         if len > count {
             // The remaining bits must be padding, which is a prefix of the EOS code (all ones).
             let ones = !(u64::MAX.checked_shr(count).unwrap_or(0));
@@ -36,7 +36,7 @@ pub(super) fn decode(bits: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
 /// Returns the number of bytes that [`encode`] produces for `text`.
 pub(super) fn encoded_len(text: &[u8]) -> usize {
     let bits = text.iter().fold(0, |sum: usize, byte| {
-        sum + LENGTHS.get(usize::from(*byte)).map_or(0, |len| usize::from(*len))
+        sum + CODE_LENGTHS.get(usize::from(*byte)).map_or(0, |len| usize::from(*len))
     });
     bits.div_ceil(8)
 }
@@ -65,17 +65,17 @@ fn low_byte(bits: u64) -> u8 {
 
 /// Returns the first symbol in the bit buffer `held`, and the length of its code. If that length
 /// exceeds the number of valid bits, the symbol is meaningless.
-fn symbol(held: u64) -> Result<(u8, u32), Malformed> {
+fn decode_symbol(held: u64) -> Result<(u8, u32), Malformed> {
     let start = usize::try_from(held >> (64 - SHORT_BITS)).map_err(|_| Malformed)?;
-    if let Some((symbol, len)) = SHORT.get(start)
+    if let Some((symbol, len)) = SHORT_CODES.get(start)
         && *len > 0
     {
         return Ok((*symbol, u32::from(*len)));
     }
     let code = held >> 32;
-    let long = LONG.iter().find(|range| code < range.end).ok_or(Malformed)?;
+    let long = LONG_CODE_RANGES.iter().find(|range| code < range.end).ok_or(Malformed)?;
     let at = usize::try_from((code - long.start) >> (32 - long.len)).map_err(|_| Malformed)?;
-    let symbol = SORTED.get(long.first + at).ok_or(Malformed)?;
+    let symbol = SORTED_SYMBOLS.get(long.first + at).ok_or(Malformed)?;
     // Symbol 256 is EOS, which must not appear in a string.
     Ok((u8::try_from(*symbol).map_err(|_| Malformed)?, long.len))
 }
@@ -87,7 +87,7 @@ struct Range {
     len: u32,
     start: u64,
     end: u64,
-    /// The position of the range's first symbol in [`SORTED`].
+    /// The position of the range's first symbol in [`SORTED_SYMBOLS`].
     first: usize,
 }
 
@@ -98,14 +98,14 @@ const LENGTH_MAX: u32 = 30;
 const SYMBOLS: usize = 257;
 
 /// All symbols, sorted by code length.
-static SORTED: [u16; SYMBOLS] = TABLES.0;
+static SORTED_SYMBOLS: [u16; SYMBOLS] = TABLES.0;
 /// The code and code length of each symbol.
 static CODES: [(u32, u32); SYMBOLS] = TABLES.1;
 /// Maps each prefix of [`SHORT_BITS`] bits to its symbol and code length. The length is 0 if the
 /// code is longer.
-static SHORT: [(u8, u8); 1 << SHORT_BITS] = TABLES.2;
+static SHORT_CODES: [(u8, u8); 1 << SHORT_BITS] = TABLES.2;
 /// The ranges of the codes that are longer than [`SHORT_BITS`].
-static LONG: [Range; LONG_COUNT] = TABLES.3;
+static LONG_CODE_RANGES: [Range; LONG_COUNT] = TABLES.3;
 #[expect(clippy::as_conversions, reason = "widening cast in a constant")]
 const LONG_COUNT: usize = (LENGTH_MAX - SHORT_BITS) as usize;
 
@@ -130,7 +130,7 @@ const fn tables() -> Tables {
         let (first, first_code) = (count, code);
         let mut symbol = 0;
         while symbol < SYMBOLS {
-            if LENGTHS[symbol] as u32 == len {
+            if CODE_LENGTHS[symbol] as u32 == len {
                 sorted[count] = symbol as u16;
                 codes[symbol] = (code, len);
                 if len <= SHORT_BITS {
@@ -157,7 +157,7 @@ const fn tables() -> Tables {
 
 /// The code length in bits of each byte value, followed by that of EOS.
 #[rustfmt::skip]
-const LENGTHS: [u8; SYMBOLS] = [
+const CODE_LENGTHS: [u8; SYMBOLS] = [
     13, 23, 28, 28, 28, 28, 28, 28, 28, 24, 30, 28, 28, 30, 28, 28,
     28, 28, 28, 28, 28, 28, 30, 28, 28, 28, 28, 28, 28, 28, 28, 28,
     6, 10, 10, 12, 13, 6, 8, 11, 10, 10, 8, 11, 8, 6, 6, 6,

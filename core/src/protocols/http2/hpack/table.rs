@@ -71,7 +71,7 @@ impl Table {
 
     /// Finds the index of an exact match for the field, or otherwise of an entry with the same
     /// name.
-    pub(super) fn find(&self, name: &[u8], value: &[u8]) -> Found {
+    pub(super) fn find(&self, name: &[u8], value: &[u8]) -> Match {
         let named = |entry: &Entry| entry.name_len == name.len();
         let same = |entry: &Entry| {
             named(entry) && entry.value_len == value.len() && self.text_of(*entry) == (name, value)
@@ -81,17 +81,17 @@ impl Table {
             let known =
                 |(other, said): &(&str, &str)| (other.as_bytes(), said.as_bytes()) == (name, value);
             if let Some(at) = STATIC.iter().position(known) {
-                return Found::Field(at + 1);
+                return Match::Field(at + 1);
             }
         }
         if let Some(at) = self.entries.iter().position(same) {
-            return Found::Field(index(at));
+            return Match::Field(index(at));
         }
         if let Some(at) = static_name(name) {
-            return Found::Name(at);
+            return Match::Name(at);
         }
         let like = |entry: &Entry| named(entry) && self.text_of(*entry).0 == name;
-        self.entries.iter().position(like).map_or(Found::Nothing, |at| Found::Name(index(at)))
+        self.entries.iter().position(like).map_or(Match::Nothing, |at| Match::Name(index(at)))
     }
 
     /// Returns the number of bytes in the table's buffer.
@@ -129,7 +129,7 @@ impl Table {
 
 /// The result of searching the tables for a field.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Found {
+pub(super) enum Match {
     Field(usize),
     Name(usize),
     Nothing,
@@ -148,15 +148,15 @@ fn static_name(name: &[u8]) -> Option<usize> {
     }
     // The names are sorted, except that a name comes after the names that extend it:
     // `accept-ranges` precedes `accept`.
-    let fields = STATIC.get(PSEUDO..).unwrap_or_default();
+    let fields = STATIC.get(PSEUDO_HEADER_COUNT..).unwrap_or_default();
     let found = fields.binary_search_by(|(other, _)| {
         other.bytes().chain([u8::MAX]).cmp(name.iter().copied().chain([u8::MAX]))
     });
-    found.ok().map(|at| PSEUDO + 1 + at)
+    found.ok().map(|at| PSEUDO_HEADER_COUNT + 1 + at)
 }
 
 /// The number of pseudo-header entries at the start of the static table.
-const PSEUDO: usize = 14;
+const PSEUDO_HEADER_COUNT: usize = 14;
 
 /// The HPACK static table (RFC 7541, appendix A).
 static STATIC: [(&str, &str); 61] = [

@@ -1,6 +1,6 @@
 //! HPACK tests: the examples in RFC 7541, appendix C, and properties that hold for all blocks.
 
-use super::table::{Found, Table};
+use super::table::{Match, Table};
 use super::{Decoder, Encoder, Malformed, TABLE_BYTES, huffman};
 use crate::basics::prelude::*;
 use crate::basics::seed::Seed;
@@ -22,9 +22,9 @@ fn decode(decoder: &mut Decoder, block: &[u8]) -> Result<List, Malformed> {
 
 fn encode(encoder: &mut Encoder, list: &[(&str, &str)]) -> Vec<u8> {
     let mut block = Vec::new();
-    encoder.begin(&mut block);
+    encoder.begin_block(&mut block);
     for (name, value) in list {
-        encoder.field(name.as_bytes(), value.as_bytes(), &mut block);
+        encoder.encode_field(name.as_bytes(), value.as_bytes(), &mut block);
     }
     block
 }
@@ -178,10 +178,10 @@ fn table_finds_static_entries_and_bounds_dynamic_entries() {
     let mut table = Table::default();
     for index in 15..=61 {
         let (name, _) = table.get(index).expect("index is in the static table");
-        assert_eq!(table.find(name, b"?"), Found::Name(index));
+        assert_eq!(table.find(name, b"?"), Match::Name(index));
     }
-    assert_eq!(table.find(b":status", b"404"), Found::Field(13));
-    assert_eq!(table.find(b":status", b"499"), Found::Name(8));
+    assert_eq!(table.find(b":status", b"404"), Match::Field(13));
+    assert_eq!(table.find(b":status", b"499"), Match::Name(8));
     for number in 0..10_000_u32 {
         table.insert(b"name", &number.to_be_bytes());
         assert_eq!(table.get(62), Some((&b"name"[..], &number.to_be_bytes()[..])));

@@ -4,7 +4,7 @@ use super::kit::{GET, POST, Rig, goaway, reset, wire};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::http2::frame::{Code, END_HEADERS, Kind};
+use crate::protocols::http2::frame::{END_HEADERS, ErrorCode, Kind};
 use crate::protocols::http2::server::{Action, Input};
 
 #[test]
@@ -16,7 +16,7 @@ fn reset_stream_counts_against_the_limit_until_its_request_is_aborted() {
     }
     rig.actions();
     rig.head(5, GET, true);
-    assert_eq!(rig.ended(), [reset(5, Code::RefusedStream)]);
+    assert_eq!(rig.ended(), [reset(5, ErrorCode::RefusedStream)]);
     assert_eq!(rig.actions(), []);
     rig.input(Input::Abort(3));
     rig.head(7, GET, true);
@@ -34,7 +34,7 @@ fn rapid_reset_flood_gets_enhance_your_calm() {
         rig.send(Kind::Reset, 0, id, &[0; 4]);
         rig.input(Input::Abort(id));
         rig.actions();
-        if rig.ended() == [goaway(Code::EnhanceYourCalm)] {
+        if rig.ended() == [goaway(ErrorCode::EnhanceYourCalm)] {
             break;
         }
         id += 2;
@@ -45,7 +45,7 @@ fn rapid_reset_flood_gets_enhance_your_calm() {
     let (mut id, mut calm) = (1, false);
     while id < 4000 && !calm {
         rig.head(id, &[(":method", "GET")], true);
-        calm = rig.ended().contains(&goaway(Code::EnhanceYourCalm));
+        calm = rig.ended().contains(&goaway(ErrorCode::EnhanceYourCalm));
         id += 2;
     }
     assert_eq!((id, calm), (2003, true));
@@ -92,7 +92,7 @@ fn large_headers_lower_the_concurrent_stream_limit() {
             !rig.actions().is_empty()
         });
         assert_eq!(accepted.count(), expected);
-        assert_eq!(rig.ended()[0].2, Code::RefusedStream.number());
+        assert_eq!(rig.ended()[0].2, ErrorCode::RefusedStream.to_u32());
         rig.input(Input::Abort(1));
         rig.head(4001, &list, true);
         assert!(matches!(rig.actions()[..], [Action::Request(4001, _)]));
@@ -117,7 +117,7 @@ fn control_and_empty_frames_are_rate_limited_but_data_is_not() {
         assert_eq!(rig.ended(), [], "{kind:?}");
         rig.feed(&some);
         rig.feed(&some);
-        assert_eq!(rig.ended(), [goaway(Code::EnhanceYourCalm)], "{kind:?}");
+        assert_eq!(rig.ended(), [goaway(ErrorCode::EnhanceYourCalm)], "{kind:?}");
     }
     let mut rig = Rig::new();
     rig.head(1, POST, false);
@@ -135,7 +135,7 @@ fn flood_of_rejected_requests_gets_goaway() {
     while id < 4000 && !calm {
         rig.head(id, &[GET, &[("x-long", &long)]].concat(), true);
         rig.respond(id, 431, &[], true);
-        calm = rig.ended().contains(&goaway(Code::NoError));
+        calm = rig.ended().contains(&goaway(ErrorCode::NoError));
         id += 2;
     }
     assert_eq!((id, calm), (2003, true));

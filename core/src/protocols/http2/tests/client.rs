@@ -8,7 +8,9 @@ use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::protocols::http2::PREFACE;
 use crate::protocols::http2::client::{Action, Input, Machine};
-use crate::protocols::http2::frame::{ACK, Code, END_STREAM, HEAD_BYTES, Head, Kind, number};
+use crate::protocols::http2::frame::{
+    ACK, END_STREAM, ErrorCode, FrameHeader, HEADER_BYTES, Kind, read_u31,
+};
 use crate::protocols::http2::hpack::{Decoder, Encoder};
 
 struct Rig {
@@ -43,9 +45,9 @@ impl Rig {
 
     fn respond(&mut self, stream: u32, list: List<'_>, end: bool) {
         let mut block = Vec::new();
-        self.encoder.begin(&mut block);
+        self.encoder.begin_block(&mut block);
         for (name, value) in list {
-            self.encoder.field(name.as_bytes(), value.as_bytes(), &mut block);
+            self.encoder.encode_field(name.as_bytes(), value.as_bytes(), &mut block);
         }
         self.send(Kind::Headers, 4 | u8::from(end), stream, &block);
     }
@@ -68,8 +70,8 @@ impl Rig {
         let start = if self.begun { 0 } else { PREFACE.len() };
         self.begun = true;
         let (mut rest, mut frames) = (&bytes[start..], Vec::new());
-        while let Some(Head { len, kind, flags, stream }) = Head::parse(rest) {
-            let (payload, more) = rest[HEAD_BYTES..].split_at(len);
+        while let Some(FrameHeader { len, kind, flags, stream }) = FrameHeader::parse(rest) {
+            let (payload, more) = rest[HEADER_BYTES..].split_at(len);
             frames.push(Frame { kind, flags, stream, payload: payload.to_vec() });
             rest = more;
         }
@@ -149,8 +151,8 @@ fn refused_streams_and_streams_above_goaway_fail_as_unprocessed() {
     let mut rig = Rig::new();
     assert_eq!([(); 4].map(|()| rig.ask("POST", &[], false)), [1, 3, 5, 7]);
     rig.frames();
-    rig.send(Kind::Reset, 0, 1, &Code::RefusedStream.number().to_be_bytes());
-    rig.send(Kind::Reset, 0, 3, &Code::Internal.number().to_be_bytes());
+    rig.send(Kind::Reset, 0, 1, &ErrorCode::RefusedStream.to_u32().to_be_bytes());
+    rig.send(Kind::Reset, 0, 3, &ErrorCode::Internal.to_u32().to_be_bytes());
     rig.send(Kind::GoAway, 0, 0, &[0, 0, 0, 5, 0, 0, 0, 0]);
     let lost = Reason::ConnectionLost;
     assert_eq!(
@@ -190,7 +192,7 @@ fn request_reported_as_unprocessed_is_never_sent_later() {
 #[test]
 fn answered_request_counts_as_processed_despite_a_later_refusal() {
     let denials: [fn(&mut Rig); 2] = [
-        |rig| rig.send(Kind::Reset, 0, 1, &Code::RefusedStream.number().to_be_bytes()),
+        |rig| rig.send(Kind::Reset, 0, 1, &ErrorCode::RefusedStream.to_u32().to_be_bytes()),
         |rig| rig.send(Kind::GoAway, 0, 0, &[0; 8]),
     ];
     for deny in denials {
@@ -227,7 +229,7 @@ fn early_error_response_cancels_the_request_body() {
     rig.respond(1, &[(":status", "403")], true);
     assert_eq!(rig.actions()[1..], [Action::Finished(1)]);
     let frames = rig.frames();
-    assert_eq!((frames[0].kind, number(&frames[0].payload)), (Kind::Reset, 8));
+    assert_eq!((frames[0].kind, read_u31(&frames[0].payload)), (Kind::Reset, 8));
     rig.input(Input::Data { stream: 1, bytes: b"rest"[..].into(), end: true });
     rig.send(Kind::Reset, 0, 1, &[0; 4]);
     assert_eq!((rig.frames(), rig.actions()), (Vec::new(), Vec::new()));
@@ -443,7 +445,7 @@ fn a_server_may_refuse_any_number_of_requests() {
     for _ in 0..2000 {
         let stream = rig.ask("GET", &[], true);
         rig.frames();
-        rig.send(Kind::Reset, 0, stream, &Code::RefusedStream.number().to_be_bytes());
+        rig.send(Kind::Reset, 0, stream, &ErrorCode::RefusedStream.to_u32().to_be_bytes());
         assert_eq!(rig.actions(), [failed(stream, Reason::ConnectionLost, false)]);
     }
 }

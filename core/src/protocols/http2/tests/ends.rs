@@ -5,7 +5,7 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::http2::ending::SHUTDOWN_PING;
-use crate::protocols::http2::frame::{ACK, Code, END_STREAM, Kind, number};
+use crate::protocols::http2::frame::{ACK, END_STREAM, ErrorCode, Kind, read_u31};
 use crate::protocols::http2::server::{Action, Input};
 
 #[test]
@@ -18,7 +18,7 @@ fn aborted_response_is_reset_without_end_stream() {
     let frames = rig.frames();
     assert!(frames.iter().all(|frame| frame.kind == Kind::Reset || frame.flags & END_STREAM == 0));
     let last = frames.last().unwrap();
-    assert_eq!((last.kind, number(&last.payload)), (Kind::Reset, Code::Internal.number()));
+    assert_eq!((last.kind, read_u31(&last.payload)), (Kind::Reset, ErrorCode::Internal.to_u32()));
     assert_eq!(rig.actions().len(), 1, "no further action refers to the stream");
 }
 
@@ -41,11 +41,11 @@ fn early_response_is_sent_completely_before_the_stream_is_reset() {
         rig.respond(stream, 403, &[], true);
     }
     rig.data(3, b"rest", true);
-    rig.send(Kind::Reset, 0, 5, &Code::Cancel.number().to_be_bytes());
+    rig.send(Kind::Reset, 0, 5, &ErrorCode::Cancel.to_u32().to_be_bytes());
     let kinds: Vec<Kind> = rig.frames().iter().map(|frame| frame.kind).collect();
     assert_eq!(kinds[4..], [Kind::Ping]);
     rig.wait(Limits::default().linger_timeout / 4);
-    assert_eq!(rig.ended(), [reset(1, Code::NoError)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::NoError)]);
     assert_eq!(rig.actions()[2..], [3, 5, 1].map(Action::Finished));
     rig.data(1, b"rest", true);
     assert_eq!((rig.frames(), rig.actions()), (Vec::new(), Vec::new()));
@@ -54,12 +54,15 @@ fn early_response_is_sent_completely_before_the_stream_is_reset() {
 #[test]
 fn lingering_stream_is_still_validated_and_grpc_streams_do_not_linger() {
     type Wrong = fn(&mut Rig);
-    let wrongs: [(Wrong, Code); 5] = [
-        (|rig| rig.send(Kind::WindowUpdate, 0, 1, &[0; 4]), Code::Protocol),
-        (|rig| rig.send(Kind::WindowUpdate, 0, 1, &[0x7f, 0xff, 0xff, 0xff]), Code::FlowControl),
-        (|rig| rig.data(1, b"too long", true), Code::Protocol),
-        (|rig| rig.head(1, &[(":method", "GET")], true), Code::Protocol),
-        (|rig| rig.head(1, &[("x-sum", "1")], false), Code::Protocol),
+    let wrongs: [(Wrong, ErrorCode); 5] = [
+        (|rig| rig.send(Kind::WindowUpdate, 0, 1, &[0; 4]), ErrorCode::Protocol),
+        (
+            |rig| rig.send(Kind::WindowUpdate, 0, 1, &[0x7f, 0xff, 0xff, 0xff]),
+            ErrorCode::FlowControl,
+        ),
+        (|rig| rig.data(1, b"too long", true), ErrorCode::Protocol),
+        (|rig| rig.head(1, &[(":method", "GET")], true), ErrorCode::Protocol),
+        (|rig| rig.head(1, &[("x-sum", "1")], false), ErrorCode::Protocol),
     ];
     for (wrong, code) in wrongs {
         let mut rig = Rig::new();
@@ -74,7 +77,7 @@ fn lingering_stream_is_still_validated_and_grpc_streams_do_not_linger() {
     let mut rig = Rig::new();
     rig.head(1, &[POST, &[("content-type", "application/grpc")]].concat(), false);
     rig.respond(1, 200, &[], true);
-    assert_eq!(rig.ended(), [reset(1, Code::NoError)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::NoError)]);
 }
 
 #[test]
@@ -83,12 +86,12 @@ fn draining_server_answers_requests_in_flight() {
     rig.head(1, GET, true);
     rig.input(Input::Drain);
     let frames = rig.frames();
-    assert_eq!(number(&frames[0].payload), (1 << 31) - 1);
+    assert_eq!(read_u31(&frames[0].payload), (1 << 31) - 1);
     assert_eq!(frames[1].payload, SHUTDOWN_PING);
     // This request was in flight when the client received the first GOAWAY.
     rig.head(3, GET, true);
     rig.send(Kind::Ping, ACK, 0, &SHUTDOWN_PING);
-    assert_eq!(number(&rig.frames()[0].payload), 3);
+    assert_eq!(read_u31(&rig.frames()[0].payload), 3);
     rig.head(5, POST, false);
     rig.data(5, b"too late", true);
     for id in [1, 3] {
@@ -113,7 +116,7 @@ fn draining_server_also_delays_the_reset_after_an_early_response() {
     rig.respond(1, 403, &[], true);
     assert_eq!(rig.ended(), []);
     rig.wait(Limits::default().linger_timeout / 4);
-    assert_eq!(rig.ended(), [reset(1, Code::NoError)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::NoError)]);
     assert_eq!(rig.actions().last(), Some(&Action::Finish));
 }
 
@@ -124,7 +127,7 @@ fn drain_completes_when_the_client_ignores_the_shutdown_ping() {
     rig.frames();
     let limits = Limits::default();
     rig.wait(limits.linger_timeout);
-    assert_eq!(rig.ended(), [goaway(Code::NoError)]);
+    assert_eq!(rig.ended(), [goaway(ErrorCode::NoError)]);
     assert_eq!(rig.actions(), [Action::Finish]);
     rig.wait(limits.linger_timeout);
     assert_eq!(rig.actions(), [Action::Closed(Reason::Closed)]);
@@ -164,17 +167,17 @@ fn slow_client_times_out_in_every_phase() {
     let mut rig = Rig::fresh(limits.clone());
     rig.frames();
     rig.wait(limits.head_timeout);
-    assert_eq!(rig.ended(), [goaway(Code::NoError)]);
+    assert_eq!(rig.ended(), [goaway(ErrorCode::NoError)]);
     assert_eq!(rig.actions(), [Action::Finish]);
     // The client does not finish a header block.
     let mut rig = Rig::new();
     rig.send(Kind::Headers, 0, 1, &[0x82]);
     rig.wait(limits.head_timeout);
-    assert_eq!(rig.ended(), [goaway(Code::NoError)]);
+    assert_eq!(rig.ended(), [goaway(ErrorCode::NoError)]);
     // The client leaves the connection idle.
     let mut rig = Rig::new();
     rig.wait(limits.idle_timeout);
-    assert_eq!(rig.ended(), [goaway(Code::NoError)]);
+    assert_eq!(rig.ended(), [goaway(ErrorCode::NoError)]);
     // The client stops sending its request body although the server is ready for more.
     let almost = limits.body_timeout.saturating_sub(Duration::from_secs(1));
     let mut rig = Rig::new();
@@ -196,7 +199,7 @@ fn slow_client_times_out_in_every_phase() {
     rig.actions();
     rig.wait(limits.write_timeout);
     assert_eq!(rig.actions(), [Action::Canceled(1, Reason::WriteTimeout)]);
-    assert_eq!(rig.ended(), [reset(1, Code::Cancel)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::Cancel)]);
     // The client does not read from the socket.
     let mut rig = Rig::new();
     rig.head(1, GET, true);
@@ -244,7 +247,7 @@ fn response_data_restarts_the_timeout_of_an_idle_request_body() {
         assert_eq!(rig.ended(), []);
     }
     rig.wait(stall);
-    assert_eq!(rig.ended(), [reset(1, Code::Cancel)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::Cancel)]);
 }
 
 #[test]
@@ -286,10 +289,10 @@ fn only_requests_restart_the_idle_timeout() {
     let mut rig = Rig::new();
     rig.wait(half);
     rig.head(1, &[(":method", "GET")], true);
-    assert_eq!(rig.ended(), [reset(1, Code::Protocol)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::Protocol)]);
     rig.wait(half);
     super::kit::wire(Kind::Ping, 0, 0, &[0; 8]).chunks(5).for_each(|piece| rig.feed(piece));
     assert_eq!(rig.ended(), []);
     rig.wait(half);
-    assert_eq!(rig.ended(), [goaway(Code::NoError)]);
+    assert_eq!(rig.ended(), [goaway(ErrorCode::NoError)]);
 }

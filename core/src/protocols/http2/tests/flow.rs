@@ -3,13 +3,13 @@
 use super::kit::{GET, POST, Rig, goaway, reset};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
-use crate::protocols::http2::frame::{Code, Kind, number};
+use crate::protocols::http2::frame::{ErrorCode, Kind, read_u31};
 use crate::protocols::http2::server::{Action, Input};
 
 /// Returns the stream and increment of each `WINDOW_UPDATE` that the server has sent.
 fn windows(rig: &mut Rig) -> Vec<(u32, u32)> {
     let frames = rig.frames().into_iter().filter(|frame| frame.kind == Kind::WindowUpdate);
-    frames.map(|frame| (frame.stream, number(&frame.payload))).collect()
+    frames.map(|frame| (frame.stream, read_u31(&frame.payload))).collect()
 }
 
 fn settings(rig: &mut Rig, window: u32) {
@@ -45,7 +45,7 @@ fn stalled_stream_does_not_block_other_streams() {
     rig.data(1, &[0; 16_384], false);
     rig.data(1, &[0; 16_384], false);
     rig.data(1, &[0; 16_384], false);
-    assert_eq!(rig.ended(), [reset(1, Code::FlowControl)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::FlowControl)]);
 }
 
 #[test]
@@ -133,5 +133,5 @@ fn connection_window_is_replenished_before_it_runs_out() {
         rig.data(1, &[0; 16_384], false);
     }
     assert_eq!(rig.ended(), [], "the connection window is replenished in time");
-    let _ = goaway(Code::FlowControl);
+    let _ = goaway(ErrorCode::FlowControl);
 }

@@ -8,7 +8,9 @@ use crate::basics::seed::Seed;
 use crate::basics::time::Instant;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead};
 use crate::protocols::http2::StreamId;
-use crate::protocols::http2::frame::{self, Code, END_HEADERS, END_STREAM, HEAD_BYTES, Head, Kind};
+use crate::protocols::http2::frame::{
+    self, END_HEADERS, END_STREAM, ErrorCode, FrameHeader, HEADER_BYTES, Kind,
+};
 use crate::protocols::http2::hpack::{Decoder, Encoder};
 use crate::protocols::http2::server::{Action, Input, Machine};
 use http::{Method, StatusCode};
@@ -75,9 +77,9 @@ impl Rig {
 
     pub(super) fn block(&mut self, list: List<'_>) -> Vec<u8> {
         let mut block = Vec::new();
-        self.encoder.begin(&mut block);
+        self.encoder.begin_block(&mut block);
         for (name, value) in list {
-            self.encoder.field(name.as_bytes(), value.as_bytes(), &mut block);
+            self.encoder.encode_field(name.as_bytes(), value.as_bytes(), &mut block);
         }
         block
     }
@@ -118,9 +120,9 @@ impl Rig {
             }
             self.input(Input::Sent(bytes.len()));
             let mut rest = &bytes[..];
-            while let Some(Head { len, kind, flags, stream }) = Head::parse(rest) {
-                let payload = rest[HEAD_BYTES..HEAD_BYTES + len].to_vec();
-                rest = &rest[HEAD_BYTES + len..];
+            while let Some(FrameHeader { len, kind, flags, stream }) = FrameHeader::parse(rest) {
+                let payload = rest[HEADER_BYTES..HEADER_BYTES + len].to_vec();
+                rest = &rest[HEADER_BYTES + len..];
                 frames.push(Frame { kind, flags, stream, payload });
             }
             assert!(rest.is_empty(), "the outbox holds only complete frames");
@@ -142,7 +144,7 @@ impl Rig {
     pub(super) fn ended(&mut self) -> Vec<(Kind, StreamId, u32)> {
         let frames = self.frames();
         let ends = frames.iter().filter(|frame| [Kind::Reset, Kind::GoAway].contains(&frame.kind));
-        let code = |frame: &Frame| frame::number(&frame.payload[frame.payload.len() - 4..]);
+        let code = |frame: &Frame| frame::read_u31(&frame.payload[frame.payload.len() - 4..]);
         ends.map(|frame| (frame.kind, frame.stream, code(frame))).collect()
     }
 }
@@ -166,10 +168,10 @@ pub(super) fn request(method: &str, target: &str, list: List<'_>) -> RequestHead
     RequestHead::new(method, target.as_bytes(), fields(list))
 }
 
-pub(super) fn reset(stream: StreamId, code: Code) -> (Kind, StreamId, u32) {
-    (Kind::Reset, stream, code.number())
+pub(super) fn reset(stream: StreamId, code: ErrorCode) -> (Kind, StreamId, u32) {
+    (Kind::Reset, stream, code.to_u32())
 }
 
-pub(super) fn goaway(code: Code) -> (Kind, StreamId, u32) {
-    (Kind::GoAway, 0, code.number())
+pub(super) fn goaway(code: ErrorCode) -> (Kind, StreamId, u32) {
+    (Kind::GoAway, 0, code.to_u32())
 }

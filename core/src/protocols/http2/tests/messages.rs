@@ -5,7 +5,7 @@ use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
-use crate::protocols::http2::frame::{Code, END_STREAM, Kind};
+use crate::protocols::http2::frame::{END_STREAM, ErrorCode, Kind};
 use crate::protocols::http2::server::{Action, Input};
 use http::{Method, Version};
 
@@ -197,7 +197,7 @@ fn malformed_requests_are_reset_and_unacceptable_requests_get_an_error_status() 
         rig.head(1, &changed(without, more), true);
         assert_eq!(rig.actions(), [], "{without} {more:?}");
         assert_eq!(rig.machine.take_violations().len(), 1, "{without} {more:?}");
-        assert_eq!(rig.ended(), [reset(1, Code::Protocol)], "{without} {more:?}");
+        assert_eq!(rig.ended(), [reset(1, ErrorCode::Protocol)], "{without} {more:?}");
     }
     let long = "x".repeat(70_000);
     let answered: [(&str, List<'_>, Reason); 10] = [
@@ -269,7 +269,7 @@ fn body_that_contradicts_content_length_resets_the_stream() {
         rig.data(1, bytes, end);
         assert_eq!(rig.actions(), [Action::Canceled(1, Reason::ProtocolError)]);
         assert_eq!(rig.machine.take_violations().len(), 1);
-        assert_eq!(rig.ended(), [reset(1, Code::Protocol)]);
+        assert_eq!(rig.ended(), [reset(1, ErrorCode::Protocol)]);
     }
     for (said, end) in [(&b"hell"[..], true), (b"hello!", false)] {
         let mut rig = Rig::new();
@@ -278,7 +278,7 @@ fn body_that_contradicts_content_length_resets_the_stream() {
         rig.respond(1, 200, &[("Content-Length", "5")], false);
         rig.body(1, said, end);
         assert_eq!(rig.actions(), [Action::Canceled(1, Reason::BadResponse)]);
-        assert_eq!(rig.ended(), [reset(1, Code::Internal)]);
+        assert_eq!(rig.ended(), [reset(1, ErrorCode::Internal)]);
     }
 }
 
@@ -286,7 +286,7 @@ fn body_that_contradicts_content_length_resets_the_stream() {
 fn hpack_decoding_error_closes_the_connection() {
     let mut rig = Rig::new();
     rig.send(Kind::Headers, 5, 1, &[0x80]);
-    assert_eq!(rig.ended(), [goaway(Code::Compression)]);
+    assert_eq!(rig.ended(), [goaway(ErrorCode::Compression)]);
     assert_eq!(rig.actions(), vec![Action::Finish]);
     rig.input(Input::Eof);
     assert_eq!(rig.actions(), [Action::Closed(Reason::BadFrame)]);
@@ -337,5 +337,5 @@ fn requests_that_http_1_serves_are_not_rejected() {
     let mut rig = Rig::new();
     rig.head(1, &changed(":method", &[(":method", "TRACE")]), false);
     rig.data(1, b"body", true);
-    assert_eq!(rig.ended(), [reset(1, Code::Protocol)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::Protocol)]);
 }

@@ -4,7 +4,7 @@ use super::kit::{GET, POST, Rig, goaway, reset, wire};
 use crate::basics::limits::Limits;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::http2::frame::{ACK, Code, Kind};
+use crate::protocols::http2::frame::{ACK, ErrorCode, Kind};
 use crate::protocols::http2::server::{Action, Input};
 
 type Frames<'a> = &'a [(Kind, u8, u32, &'a [u8])];
@@ -32,14 +32,14 @@ fn invalid_frames_cause_a_stream_or_connection_error() {
     };
     let (block, long) = (&[0x82, 0x86, 0x84][..], vec![0; 16_385]);
     let (looped, head) = ([0, 0, 0, 3, 9], [0, 0, 0, 7, 9, 0x82, 0x86, 0x84]);
-    let protocol = goaway(Code::Protocol);
-    let size = goaway(Code::FrameSize);
-    let flow = goaway(Code::FlowControl);
+    let protocol = goaway(ErrorCode::Protocol);
+    let size = goaway(ErrorCode::FrameSize);
+    let flow = goaway(ErrorCode::FlowControl);
     let cases: &[(&str, Frames<'_>, (Kind, u32, u32))] = &[
         ("data on the connection", &[(Data, 0, 0, b"a")], protocol),
         ("data on an idle stream", &[(Data, 0, 7, b"a")], protocol),
-        ("data on a half-closed stream", &[(Data, 0, 1, b"a")], reset(1, Code::StreamClosed)),
-        ("data on a closed stream", &[(Data, 0, 5, b"a")], reset(5, Code::StreamClosed)),
+        ("data on a half-closed stream", &[(Data, 0, 1, b"a")], reset(1, ErrorCode::StreamClosed)),
+        ("data on a closed stream", &[(Data, 0, 5, b"a")], reset(5, ErrorCode::StreamClosed)),
         ("data with too much padding", &[(Data, 8, 3, &[1])], protocol),
         ("a head on the connection", &[(Headers, 5, 0, block)], protocol),
         ("a head on an even stream", &[(Headers, 5, 8, block)], protocol),
@@ -47,9 +47,17 @@ fn invalid_frames_cause_a_stream_or_connection_error() {
         ("a head on a closed stream", &[(Headers, 5, 5, block)], protocol),
         ("a head with too much padding", &[(Headers, 13, 7, &[1])], protocol),
         ("a head with a truncated priority", &[(Headers, 37, 7, &[0; 4])], size),
-        ("trailers without an end", &[(Headers, 4, 3, &[])], reset(3, Code::Protocol)),
-        ("trailers on a half-closed stream", &[(Headers, 5, 1, &[])], reset(1, Code::StreamClosed)),
-        ("a head on a half-closed stream", &[(Headers, 5, 1, block)], reset(1, Code::StreamClosed)),
+        ("trailers without an end", &[(Headers, 4, 3, &[])], reset(3, ErrorCode::Protocol)),
+        (
+            "trailers on a half-closed stream",
+            &[(Headers, 5, 1, &[])],
+            reset(1, ErrorCode::StreamClosed),
+        ),
+        (
+            "a head on a half-closed stream",
+            &[(Headers, 5, 1, block)],
+            reset(1, ErrorCode::StreamClosed),
+        ),
         ("another frame in a block", &[(Headers, 1, 7, block), (Ping, 0, 0, &[0; 8])], protocol),
         (
             "another stream's frame in a block",
@@ -57,10 +65,14 @@ fn invalid_frames_cause_a_stream_or_connection_error() {
             protocol,
         ),
         ("a continuation without a block", &[(Continuation, 4, 3, &[])], protocol),
-        ("a priority of a wrong length", &[(Priority, 0, 3, &[0; 4])], reset(3, Code::FrameSize)),
-        ("a self-dependent priority", &[(Priority, 0, 3, &looped)], reset(3, Code::Protocol)),
+        (
+            "a priority of a wrong length",
+            &[(Priority, 0, 3, &[0; 4])],
+            reset(3, ErrorCode::FrameSize),
+        ),
+        ("a self-dependent priority", &[(Priority, 0, 3, &looped)], reset(3, ErrorCode::Protocol)),
         ("a self-dependent idle stream", &[(Priority, 0, 7, &[0, 0, 0, 7, 9])], protocol),
-        ("a self-dependent head", &[(Headers, 37, 7, &head)], reset(7, Code::Protocol)),
+        ("a self-dependent head", &[(Headers, 37, 7, &head)], reset(7, ErrorCode::Protocol)),
         ("a priority of the connection", &[(Priority, 0, 0, &[0; 5])], protocol),
         ("a reset of the connection", &[(Reset, 0, 0, &[0; 4])], protocol),
         ("a reset of an idle stream", &[(Reset, 0, 7, &[0; 4])], protocol),
@@ -80,13 +92,13 @@ fn invalid_frames_cause_a_stream_or_connection_error() {
         (
             "a zero stream window increment",
             &[(WindowUpdate, 0, 3, &[0; 4])],
-            reset(3, Code::Protocol),
+            reset(3, ErrorCode::Protocol),
         ),
         ("a window overflow", &[(WindowUpdate, 0, 0, &[127, 255, 255, 255])], flow),
         (
             "a stream window overflow",
             &[(WindowUpdate, 0, 3, &[127, 255, 255, 255])],
-            reset(3, Code::FlowControl),
+            reset(3, ErrorCode::FlowControl),
         ),
         ("the window of an idle stream", &[(WindowUpdate, 0, 7, &[0, 0, 1, 0])], protocol),
         ("a frame that is too long", &[(Ping, 0, 0, &long)], size),
@@ -138,7 +150,7 @@ fn connection_preface_may_be_fragmented_and_must_precede_settings() {
     for bad in [b"PRI * HTTP/1.1".to_vec(), late] {
         let mut rig = Rig::fresh(Limits::default());
         rig.feed(&bad);
-        assert_eq!(rig.ended(), [goaway(Code::Protocol)]);
+        assert_eq!(rig.ended(), [goaway(ErrorCode::Protocol)]);
     }
 }
 
@@ -147,7 +159,7 @@ fn frames_in_flight_on_a_reset_stream_are_ignored() {
     let mut rig = Rig::new();
     rig.head(1, POST, false);
     rig.input(Input::Abort(1));
-    assert_eq!(rig.ended(), [reset(1, Code::Internal)]);
+    assert_eq!(rig.ended(), [reset(1, ErrorCode::Internal)]);
     rig.data(1, b"more", false);
     rig.head(1, &[("x-late", "a")], true);
     rig.send(Kind::Reset, 0, 1, &[0; 4]);
@@ -161,7 +173,7 @@ fn client_reset_cancels_the_request() {
     let mut rig = Rig::new();
     rig.head(1, GET, true);
     rig.actions();
-    rig.send(Kind::Reset, 0, 1, &Code::Cancel.number().to_be_bytes());
+    rig.send(Kind::Reset, 0, 1, &ErrorCode::Cancel.to_u32().to_be_bytes());
     assert_eq!(rig.actions(), [Action::Canceled(1, Reason::Canceled)]);
     rig.respond(1, 200, &[], true);
     assert_eq!(rig.frames(), []);

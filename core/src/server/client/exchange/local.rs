@@ -237,7 +237,7 @@ impl Exchange {
 /// Returns the reason of an error response that an agent generated itself.
 fn agent_error(head: &ResponseHead) -> Option<Reason> {
     let status = head.status.as_u16();
-    let code = (status >= 400).then(|| head.fields.get(rules::ERROR)).flatten()?;
+    let code = (status >= 400).then(|| head.fields.get(rules::ERROR_HEADER)).flatten()?;
     let is_it = |reason: &Reason| {
         let codes = reason.codes();
         codes.status == status && codes.code.as_bytes() == code

@@ -39,7 +39,7 @@ impl Exchange {
             Form::Http { version, end, upgrade } => (version, end, upgrade),
             Form::Tcp(mut head) => {
                 if let Some(access) = access {
-                    head.fields.push(rules::USER.as_bytes(), access.user().as_bytes());
+                    head.fields.push(rules::USER_HEADER.as_bytes(), access.user().as_bytes());
                 }
                 let key = RouteKey { protocol: Protocol::of(&head), id: endpoint };
                 return call.begin(client.clock.now(), key, *head, false, &mut client.call_actions);
@@ -65,10 +65,10 @@ impl Exchange {
         forward::request(&mut head, &context);
         if client.connection_auth {
             let connection = forward::new_id(!client.salt);
-            head.fields.push(rules::CONNECTION.as_bytes(), connection.as_bytes());
+            head.fields.push(rules::CONNECTION_ID_HEADER.as_bytes(), connection.as_bytes());
         }
         if !(end || upgrade || *grpc) {
-            head.fields.push(rules::DUPLEX.as_bytes(), b"1");
+            head.fields.push(rules::DUPLEX_HEADER.as_bytes(), b"1");
         }
         if let Some(login) = login {
             login.write_user(&mut head.fields);

@@ -4,7 +4,7 @@ use super::Exchange;
 use super::admission::{Candidate, Form};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::protocols::resume::handshake::{Age, Request};
+use crate::protocols::resume::handshake::{DurationHeader, Request};
 use crate::protocols::rpc::StreamEvent;
 use crate::protocols::tcp::call::{self, Origin, TransportProtocol};
 use crate::proxy::call::Record;
@@ -31,7 +31,7 @@ impl Exchange {
             record.path = way.name().into();
         }
         record.client = origin.client.or(Some(peer.ip().to_canonical()));
-        record.resumes = resumption.is_some_and(Request::resumes);
+        record.resumes = resumption.is_some_and(Request::is_resumption);
         record.is_udp = transport == TransportProtocol::Udp;
         self.open(client, false, true, record);
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
@@ -41,8 +41,8 @@ impl Exchange {
         if let Some(resumption) = resumption {
             resumption.write(&mut request.fields);
         }
-        if let Some(silence) = resumption.and_then(|_| Age::Silence.read(&head.fields)) {
-            Age::Silence.write(silence, &mut request.fields);
+        if let Some(silence) = resumption.and_then(|_| DurationHeader::Silence.read(&head.fields)) {
+            DurationHeader::Silence.write(silence, &mut request.fields);
         }
         let (form, address) = (
             Form::Tcp(Box::new(request)),

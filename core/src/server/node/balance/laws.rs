@@ -3,7 +3,7 @@
 use super::*;
 use crate::basics::id::{ConnIds, Side, WorkerId};
 use crate::basics::seed::Seed;
-use crate::basics::varint::{narrow, wide};
+use crate::basics::varint::{to_u64, to_usize};
 use crate::routing::{RouteChange, RouteKey};
 
 /// One node's rebalancer, together with the true state to compare it with.
@@ -71,7 +71,7 @@ impl Node {
                     if *at == worker)
             };
             let held = self.held.iter().filter(|(_, target)| here(target)).count();
-            assert_eq!(*count, wide(held), "{worker:?}");
+            assert_eq!(*count, to_u64(held), "{worker:?}");
         }
     }
 }
@@ -93,7 +93,7 @@ fn endpoint(number: u64) -> RouteKey {
 }
 
 fn any(rng: &mut Rng, count: usize) -> usize {
-    narrow(rng.below(wide(count)))
+    to_usize(rng.below(to_u64(count)))
 }
 
 fn draw(rng: &mut Rng) -> Rebalance {
@@ -202,10 +202,10 @@ fn rebalancing_converges_with_no_node_far_above_its_share() {
         }
         let held: Vec<usize> = nodes.iter().map(|node| node.held.len()).collect();
         assert!(last < 240, "seed {seed}: still moving after {last} s: {held:?}");
-        let share = agents.div_ceil(wide(count));
+        let share = agents.div_ceil(to_u64(count));
         // Allow for gossip rounding down the upstream counts of the 20 endpoints.
         let most = share + permille(share, 200) + 8;
-        let fine = held.iter().all(|held| wide(*held) <= most);
+        let fine = held.iter().all(|held| to_u64(*held) <= most);
         assert!(fine, "seed {seed}: {held:?}, and the share is {share}");
     }
 }
@@ -214,7 +214,7 @@ fn rebalancing_converges_with_no_node_far_above_its_share() {
 fn gossip_counts(nodes: &mut [Node], now: Instant) {
     for (from, number) in (0..nodes.len()).flat_map(|from| (0..20).map(move |at| (from, at))) {
         let own = local(nodes[from].routes.upstreams(&endpoint(number)));
-        let change = elsewhere(wide(from) + 1, number, weight_of(own).into());
+        let change = elsewhere(to_u64(from) + 1, number, weight_of(own).into());
         for (_, node) in nodes.iter_mut().enumerate().filter(|(to, _)| *to != from) {
             node.change(now, &change);
         }
@@ -226,7 +226,7 @@ fn holding(agents: [u64; 2]) -> Node {
     let mut node = Node::new(SETTINGS, 2, Seed::from_u64(1).into_rng());
     for (worker, count) in agents.into_iter().enumerate() {
         for _ in 0..count {
-            let own = endpoint(wide(node.held.len()));
+            let own = endpoint(to_u64(node.held.len()));
             node.connect(Instant::ZERO, worker, own, 1);
         }
     }

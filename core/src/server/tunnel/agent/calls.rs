@@ -72,7 +72,7 @@ impl AgentConnection {
             if let Some(input) =
                 event.and_then(|event| self.streams.caller_event(call, event, tunnel))
             {
-                self.stage.rpc(now, input);
+                self.stage.handle_rpc_input(now, input);
             }
         } else if matches!(event, StreamEvent::Request { .. }) {
             // The tunnel closed before the request arrived.
@@ -91,7 +91,7 @@ impl AgentConnection {
         let Some(old) = self.streams.call_of(ticket) else { return false };
         let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
         if let Some(input) = self.streams.caller_event(old, StreamEvent::Reset(reset), tunnel) {
-            self.stage.rpc(now, input);
+            self.stage.handle_rpc_input(now, input);
         }
         self.actions.push_back(Action::Answer(old, StreamEvent::Reset(reset)));
         true
@@ -110,7 +110,7 @@ impl AgentConnection {
             && !self.is_suspected()
             && let Some(inputs) = self.streams.next(tunnel)
         {
-            inputs.for_each(|input| self.stage.rpc(now, input));
+            inputs.for_each(|input| self.stage.handle_rpc_input(now, input));
             any = true;
         }
         any

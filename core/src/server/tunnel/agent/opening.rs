@@ -119,7 +119,7 @@ impl AgentConnection {
     }
 
     pub(super) fn register(&mut self, now: Instant, admitted: Admitted) {
-        if admitted.shortcut.is_some_and(|it| it.first != self.admission.config.instance_id) {
+        if admitted.shortcut.is_some_and(|it| it.entry_node != self.admission.config.instance_id) {
             return self.actions.push_back(shortcuts::Action::Splice(Box::new(admitted)).into());
         }
         let Admitted { key, answer, token, shortcut, origin } = admitted;
@@ -132,7 +132,7 @@ impl AgentConnection {
         self.stage = Stage::Open(Box::new(tunnel));
         self.registration = Some(Box::new(Registration {
             key,
-            holder: shortcut.map(|shortcut| shortcut.holder),
+            holder: shortcut.map(|shortcut| shortcut.owning_node),
             serves: false,
             asked_to_move: false,
             paused: false,

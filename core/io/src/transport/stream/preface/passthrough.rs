@@ -2,8 +2,8 @@
 
 use super::{Facts, Preface, Rejection, Transport, Verdict};
 use pico_core::endpoints::Rules;
-use pico_core::internal::client_hello::{self, HELLO_MAX, Parsed};
-use pico_core::internal::postgres::{self, Opening};
+use pico_core::internal::client_hello::{self, HELLO_MAX, ParseResult};
+use pico_core::internal::postgres::{self, FirstMessage};
 use pico_core::node::NodeConfig;
 use pico_core::routing::PublicUrl;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -59,9 +59,9 @@ impl Preface for Passthrough {
             Verdict::Continue(0)
         };
         let name = match client_hello::parse(bytes) {
-            Parsed::Need(total) => return Verdict::Need(total),
-            Parsed::Name(name) => name,
-            Parsed::NoName => return otherwise,
+            ParseResult::Incomplete(total) => return Verdict::Need(total),
+            ParseResult::ServerName(name) => name,
+            ParseResult::NoServerName => return otherwise,
         };
         let rules = self.rules.read().unwrap_or_else(PoisonError::into_inner);
         let Some(endpoint) = rules.select_passthrough(self.public_url.as_ref(), &name) else {
@@ -76,15 +76,15 @@ impl Preface for Passthrough {
 /// other protocols.
 fn negotiate_postgres(bytes: &[u8], facts: &mut Facts) -> Option<Verdict> {
     Some(match postgres::parse(bytes) {
-        Opening::Other => return None,
-        Opening::Incomplete => Verdict::Need(bytes.len() + 1),
-        Opening::Plaintext => Verdict::RejectWith(PLAINTEXT, error_response()),
+        FirstMessage::Other => return None,
+        FirstMessage::Incomplete => Verdict::Need(bytes.len() + 1),
+        FirstMessage::Plaintext => Verdict::RejectWith(PLAINTEXT, error_response()),
         // Someone on the path may have injected these bytes (CVE-2021-23214).
-        Opening::Tls | Opening::Gssapi if bytes.len() > postgres::REQUEST_BYTES => {
+        FirstMessage::Tls | FirstMessage::Gssapi if bytes.len() > postgres::REQUEST_BYTES => {
             Verdict::Reject(EARLY_DATA)
         }
-        Opening::Gssapi => Verdict::Reply(postgres::DECLINE),
-        Opening::Tls => {
+        FirstMessage::Gssapi => Verdict::Reply(postgres::DECLINE),
+        FirstMessage::Tls => {
             facts.info.is_postgres = true;
             Verdict::Reply(postgres::ACCEPT)
         }

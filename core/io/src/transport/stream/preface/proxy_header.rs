@@ -2,7 +2,7 @@
 
 use super::{Facts, Preface, Rejection, Verdict};
 use ipnet::IpNet;
-use pico_core::internal::proxy_protocol::{Error, HEADER_MAX, Parsed, parse};
+use pico_core::internal::proxy_protocol::{Error, HEADER_MAX, ParseResult, parse};
 
 /// The ports on which connections start with a PROXY protocol header.
 #[derive(Clone, Copy, Default, Debug)]
@@ -52,8 +52,8 @@ impl Preface for ProxyHeader {
             return Verdict::Reject(self.rejection(UNTRUSTED));
         }
         match parse(bytes) {
-            Ok(Parsed::Need(total)) => Verdict::Need(total),
-            Ok(Parsed::Header { length, addresses }) => {
+            Ok(ParseResult::Incomplete(total)) => Verdict::Need(total),
+            Ok(ParseResult::Header { length, addresses }) => {
                 if let Some(addresses) = addresses {
                     facts.peer = addresses.source;
                     facts.info.local = Some(addresses.destination);
@@ -86,8 +86,8 @@ impl Preface for OptionalHeader {
             return Verdict::Continue(0);
         }
         match parse(bytes) {
-            Ok(Parsed::Need(total)) => Verdict::Need(total),
-            Ok(Parsed::Header { length, .. }) => Verdict::Continue(length),
+            Ok(ParseResult::Incomplete(total)) => Verdict::Need(total),
+            Ok(ParseResult::Header { length, .. }) => Verdict::Continue(length),
             Err(Error::Missing) => Verdict::Continue(0),
             Err(Error::Malformed) => Verdict::Reject(self.0.rejection(MALFORMED)),
             Err(Error::TooLarge) => Verdict::Reject(self.0.rejection(TOO_LARGE)),

@@ -12,16 +12,16 @@ use super::StreamId;
 use super::actions::CommonAction;
 use super::connection::Connection;
 use super::ending::{Lifecycle, Timer};
-use super::frame::Code;
+use super::frame::ErrorCode;
 use super::stream::Stream;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 
 /// The state of the liveness check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Silence {
+pub(super) enum LivenessState {
     /// The server has sent data since the last request.
-    None,
+    Responsive,
     /// The server has sent nothing since the last request, but still has time to do so.
     Waiting,
     /// A liveness probe was sent.
@@ -32,56 +32,61 @@ pub(super) enum Silence {
 
 impl<A: CommonAction> Connection<A> {
     /// Starts the silence timer after a request, unless a liveness check is already in progress.
-    pub(super) fn start_silence_timer(&mut self) {
-        if self.silence == Silence::None {
-            self.enter(Silence::Waiting, self.limits.silence_timeout);
+    pub(super) fn start_liveness_timer(&mut self) {
+        if self.liveness == LivenessState::Responsive {
+            self.set_liveness(LivenessState::Waiting, self.limits.silence_timeout);
         }
     }
 
     /// Ends the liveness check because data has arrived from the server, and schedules the next.
-    pub(super) fn end_silence(&mut self) {
-        self.enter(Silence::None, PROBE_INTERVAL);
+    pub(super) fn mark_responsive(&mut self) {
+        self.set_liveness(LivenessState::Responsive, PROBE_INTERVAL);
         if self.streams.is_empty() {
-            self.timers.clear(Timer::Silence);
+            self.timers.clear(Timer::Liveness);
         }
     }
 
     /// Handles the silence timer: first sends a probe, then marks the server as unresponsive, and
     /// finally fails the gRPC streams.
-    pub(super) fn on_silence_timeout(&mut self) {
+    pub(super) fn on_liveness_timeout(&mut self) {
         if matches!(self.lifecycle, Lifecycle::Closing(_)) {
             return;
         }
         let short = self.limits.silence_timeout;
-        match self.silence {
-            Silence::None if !self.streams.values().any(is_grpc_stream) => {}
-            Silence::None | Silence::Waiting => {
-                self.set(&[]);
-                self.enter(Silence::Probed, short.min(self.unresponsive_timeout));
+        match self.liveness {
+            LivenessState::Responsive if !self.streams.values().any(is_grpc_stream) => {}
+            LivenessState::Responsive | LivenessState::Waiting => {
+                self.send_settings(&[]);
+                self.set_liveness(LivenessState::Probed, short.min(self.unresponsive_timeout));
             }
-            Silence::Probed => {
-                self.enter(Silence::Unresponsive, self.unresponsive_timeout.saturating_sub(short));
+            LivenessState::Probed => {
+                self.set_liveness(
+                    LivenessState::Unresponsive,
+                    self.unresponsive_timeout.saturating_sub(short),
+                );
             }
-            Silence::Unresponsive => {
+            LivenessState::Unresponsive => {
                 let streams = self.streams.iter().filter(|(_, stream)| is_grpc_stream(stream));
                 for id in streams.map(|(id, _)| *id).collect::<Vec<StreamId>>() {
-                    self.reset(id, Code::Cancel);
+                    self.reset(id, ErrorCode::Cancel);
                     self.fail(id, Reason::HeartbeatTimeout, true);
                 }
             }
         }
     }
 
-    fn enter(&mut self, state: Silence, timeout: Duration) {
-        self.silence = state;
-        self.timers.set(Timer::Silence, self.clock.now() + timeout);
+    fn set_liveness(&mut self, state: LivenessState, timeout: Duration) {
+        self.liveness = state;
+        self.timers.set(Timer::Liveness, self.clock.now() + timeout);
     }
 }
 
 /// Returns whether a stream is a gRPC call in progress that the response timeout does not limit.
 /// A complete request without a response may be the very work that keeps the server busy.
 fn is_grpc_stream(stream: &Stream) -> bool {
-    stream.is_grpc && !stream.incoming.has_ended() && (stream.answered || stream.outgoing.is_open())
+    stream.is_grpc
+        && !stream.incoming.has_ended()
+        && (stream.has_final_response || stream.outgoing.is_open())
 }
 
 /// How long a server with open gRPC streams may be silent before it is probed. This is the shortest

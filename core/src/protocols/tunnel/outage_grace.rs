@@ -12,18 +12,18 @@ use core::time::Duration;
 
 /// Decides how long one side of a tunnel waits for a silent peer.
 #[derive(Default, Debug)]
-pub(crate) struct Hold {
+pub(crate) struct OutageGrace {
     /// When the last answered ping was sent. The peer has received everything written before.
-    confirmed: Instant,
+    last_acked_ping_at: Instant,
     /// When to stop waiting for the peer. A heartbeat or write timeout sets it; a pong clears it.
-    until: Option<Instant>,
+    expires_at: Option<Instant>,
 }
 
-impl Hold {
+impl OutageGrace {
     /// Records a pong, which shows that both directions work.
     pub(crate) fn on_round_trip(&mut self, now: Instant, rtt: Duration) {
-        let confirmed = Instant::ZERO + now.since(Instant::ZERO).saturating_sub(rtt);
-        *self = Self { confirmed, until: None };
+        let last_acked_ping_at = Instant::ZERO + now.since(Instant::ZERO).saturating_sub(rtt);
+        *self = Self { last_acked_ping_at, expires_at: None };
     }
 
     /// Postpones the timeouts of a silent tunnel that has sessions, unless the local side
@@ -43,18 +43,18 @@ impl Hold {
         // out. The write timeout detects such an outage instead.
         let is_blocked =
             extends_writes && tunnel.ws.write_times_out(now) && tunnel.rpc.is_ping_overdue(now);
-        if tunnel.rpc.is_spent() {
+        if tunnel.rpc.is_retired_and_idle() {
             tunnel.handle(now, Input::Close(Reason::Closed));
-        } else if (tunnel.rpc.times_out(now) || is_blocked)
+        } else if (tunnel.rpc.has_timed_out(now) || is_blocked)
             && !is_stopping
             && tunnel.rpc.has_default_heartbeat()
             && tunnel.rpc.has_sessions()
-            && now < *self.until.get_or_insert(now + HOLD_MAX)
+            && now < *self.expires_at.get_or_insert(now + GRACE_MAX)
         {
-            tunnel.rpc.retire(now + REVIEW_INTERVAL);
+            tunnel.rpc.retire(now + CHECK_INTERVAL);
         }
         // Writes can resume long after reads, because each direction has its own backoff.
-        if extends_writes && self.until.is_some_and(|until| now < until) {
+        if extends_writes && self.expires_at.is_some_and(|until| now < until) {
             tunnel.ws.restart_write_timeout(now);
         }
         tunnel.rpc.is_retired() && !was_retired
@@ -62,12 +62,12 @@ impl Hold {
 
     /// During an outage, returns the earliest time at which undelivered data can have been written.
     pub(crate) fn undelivered_since(&self) -> Option<Instant> {
-        self.until.map(|_| self.confirmed)
+        self.expires_at.map(|_| self.last_acked_ping_at)
     }
 }
 
 /// How long sessions are held after the first timeout. TCP doubles its retransmission timeout,
 /// so a connection can stay silent for 180 s because of an outage of 90 s.
-const HOLD_MAX: Duration = Duration::from_secs(190);
+const GRACE_MAX: Duration = Duration::from_secs(190);
 /// How often a silent tunnel checks that it still has a reason to stay open.
-const REVIEW_INTERVAL: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);

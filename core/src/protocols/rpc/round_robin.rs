@@ -7,13 +7,13 @@ use crate::basics::prelude::*;
 /// A two-level round-robin queue: groups take turns, and so do the streams within each group. A
 /// group with many streams therefore delays another group by only one frame per round.
 #[derive(Debug, Default)]
-pub(super) struct Turns {
+pub(super) struct RoundRobin {
     /// The groups, next first. A group that has become empty stays until its next turn, because the
     /// stream that was just served usually returns.
     groups: VecDeque<(Group, VecDeque<StreamId>)>,
 }
 
-impl Turns {
+impl RoundRobin {
     /// Adds a stream behind the other streams of its group.
     pub(super) fn push(&mut self, group: &Group, id: StreamId) {
         match self.groups.iter_mut().rfind(|(other, _)| other == group) {
@@ -43,7 +43,7 @@ impl Turns {
         });
     }
 
-    pub(super) fn has_several(&self) -> bool {
+    pub(super) fn has_multiple_streams(&self) -> bool {
         self.groups.iter().flat_map(|(_, streams)| streams).nth(1).is_some()
     }
 

@@ -3,7 +3,7 @@
 
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::basics::varint::{self, Cursor, put_text};
+use crate::basics::varint::{self, Cursor, put_length_prefixed};
 use crate::protocols::head::{self, Fields, KnownName, Line, RequestHead, ResponseHead, Span};
 use http::{Method, StatusCode};
 
@@ -34,16 +34,16 @@ pub(super) fn put_request(out: &mut Vec<u8>, head: &RequestHead) {
         out.push(code);
     } else {
         out.push(LITERAL);
-        put_text(out, head.method.as_str().as_bytes());
+        put_length_prefixed(out, head.method.as_str().as_bytes());
     }
-    put_text(out, head.target());
+    put_length_prefixed(out, head.target());
     put_fields(out, &head.fields);
 }
 
 /// Appends the header block of a response.
 pub(super) fn put_response(out: &mut Vec<u8>, head: &ResponseHead) {
     varint::put(out, u64::from(head.status.as_u16()));
-    put_text(out, head.phrase());
+    put_length_prefixed(out, head.phrase());
     put_fields(out, &head.fields);
 }
 
@@ -57,50 +57,54 @@ pub(super) fn put_fields(out: &mut Vec<u8>, fields: &Fields) {
             out.push(code);
         } else {
             out.push(LITERAL);
-            put_text(out, name);
+            put_length_prefixed(out, name);
         }
-        put_text(out, fields.at(line.value));
+        put_length_prefixed(out, fields.bytes_at(line.value));
     }
 }
 
 /// Decodes a request's header block, which may have at most `fields_max` headers.
 pub(super) fn request(block: &[u8], fields_max: usize) -> Result<RequestHead, Reason> {
     let mut cursor = Cursor::new(block);
-    let method = match cursor.byte()? {
+    let method = match cursor.read_u8()? {
         LITERAL => Method::from_bytes(cursor.text()?).map_err(|_| Reason::BadFrame)?,
         code => METHODS.get(usize::from(code) - 1).ok_or(Reason::BadFrame)?.clone(),
     };
     let target = valid(cursor.text()?, head::valid_target)?;
-    let fields = fields_of(block, cursor, fields_max)?;
-    Ok(RequestHead::from_text(method, Span::of(block, target), fields))
+    let fields = decode_fields(block, cursor, fields_max)?;
+    Ok(RequestHead::from_text(method, Span::locate(block, target), fields))
 }
 
 /// Decodes a response's header block, which may have at most `fields_max` headers.
 pub(super) fn response(block: &[u8], fields_max: usize) -> Result<ResponseHead, Reason> {
     let mut cursor = Cursor::new(block);
-    let status = u16::try_from(cursor.number()?).map_err(|_| Reason::BadFrame)?;
+    let status = u16::try_from(cursor.read_varint()?).map_err(|_| Reason::BadFrame)?;
     let status = StatusCode::from_u16(status).map_err(|_| Reason::BadFrame)?;
-    let phrase = valid(cursor.text()?, head::valid_phrase)?;
-    let fields = fields_of(block, cursor, fields_max)?;
-    Ok(ResponseHead::from_text(status, Span::of(block, phrase), fields))
+    let phrase = valid(cursor.text()?, head::is_valid_phrase)?;
+    let fields = decode_fields(block, cursor, fields_max)?;
+    Ok(ResponseHead::from_text(status, Span::locate(block, phrase), fields))
 }
 
 /// Decodes a block of at most `fields_max` trailers.
-pub(super) fn trailers(block: &[u8], fields_max: usize) -> Result<Fields, Reason> {
-    fields_of(block, Cursor::new(block), fields_max)
+pub(super) fn decode_trailers(block: &[u8], fields_max: usize) -> Result<Fields, Reason> {
+    decode_fields(block, Cursor::new(block), fields_max)
 }
 
 /// Decodes the headers in the rest of a block. Copies the block, so that the result does not keep a
 /// large read buffer alive.
-fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<Fields, Reason> {
+fn decode_fields(
+    block: &[u8],
+    mut cursor: Cursor<'_>,
+    fields_max: usize,
+) -> Result<Fields, Reason> {
     let mut text = Vec::with_capacity(block.len() + SPARE_BYTES);
     text.extend_from_slice(block);
     let mut lines = Vec::with_capacity(fields_max.min(16));
     let mut start = Some(block.len() - cursor.len());
-    while let Ok(code) = cursor.byte() {
+    while let Ok(code) = cursor.read_u8() {
         let (known, name) = if code == LITERAL {
             let name = cursor.text()?;
-            let known = KnownName::of(name);
+            let known = KnownName::lookup(name);
             if known == KnownName::default() {
                 valid(name, head::valid_name)?;
             } else if known.code().is_some() {
@@ -108,7 +112,7 @@ fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<
                 // received encoding when these headers are forwarded.
                 start = None;
             }
-            (known, Span::within(block, name))
+            (known, Span::locate_within(block, name))
         } else {
             (KnownName::from_code(code).ok_or(Reason::BadFrame)?, Span::default())
         };
@@ -116,7 +120,7 @@ fn fields_of(block: &[u8], mut cursor: Cursor<'_>, fields_max: usize) -> Result<
         if lines.len() == fields_max || !head::valid_value(value) {
             return Err(Reason::BadFrame);
         }
-        lines.push(Line::new(known, name, Span::within(block, value)));
+        lines.push(Line::new(known, name, Span::locate_within(block, value)));
     }
     Ok(Fields::from_block(text, lines, start))
 }
@@ -156,7 +160,7 @@ mod tests {
                     made.push(name.as_bytes(), value.as_bytes());
                 }
                 let block = encoded(&made);
-                let mut came = trailers(&block, all.len()).unwrap();
+                let mut came = decode_trailers(&block, all.len()).unwrap();
                 let kept = came.clone();
                 for change in pair {
                     change(&mut made);
@@ -177,6 +181,6 @@ mod tests {
 
     #[test]
     fn literal_known_header_name_is_re_encoded_as_its_code() {
-        assert_eq!(encoded(&trailers(b"\0\x04Host\x01a", 1).unwrap()), b"\x81\x01a");
+        assert_eq!(encoded(&decode_trailers(b"\0\x04Host\x01a", 1).unwrap()), b"\x81\x01a");
     }
 }
