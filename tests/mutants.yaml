@@ -366,8 +366,8 @@
   killed-by: { tests: [http1::framing::malformed_request_lines_and_headers_are_rejected] }
 - name: slow-upload-triggers-the-response-timeout
   file: core/src/proxy/call/mod.rs
-  find: "&& !(owes && self.upload.awaits_sender())"
-  replace: "&& !(owes && !self.upload.awaits_sender())"
+  find: "&& !(owes && self.request_body.awaits_sender())"
+  replace: "&& !(owes && !self.request_body.awaits_sender())"
   killed-by: { tests: [http1::conformance::requests::response_timeout_starts_only_after_the_request_body] }
 - name: waiting-for-100-continue-suspends-the-response-timeout
   file: core/src/protocols/http1/server/mod.rs
@@ -530,13 +530,16 @@
   killed-by: { tests: [server::calls] }
 - name: retry-uses-the-same-upstream
   file: core/src/proxy/call/retry.rs
-  find: "endpoint, tried: Some(tried), head"
-  replace: "endpoint, tried: None, head"
+  find: |-
+    endpoint,
+                    failed_attempt: Some(tried),
+                    head
+  replace: "endpoint, failed_attempt: None, head"
   killed-by: { tests: [server::calls] }
 - name: call-leaks-when-its-client-disconnects
   file: core/src/server/client/exchange.rs
-  find: call.abandon(&mut client.call_actions);
-  replace: let _ = Call::abandon;
+  find: call.on_client_disconnect(&mut client.call_actions);
+  replace: let _ = Call::on_client_disconnect;
   killed-by: { tests: [server::calls] }
 - name: health-check-of-a-fixed-port-reaches-the-service
   file: core/src/server/client/tcp.rs
@@ -602,21 +605,21 @@
   killed-by: { tests: [server::shed] }
 - name: silent-service-is-probed-without-a-ping
   file: core/src/routing/outliers.rs
-  find: "history.silent = true;"
-  replace: "history.silent = false;"
+  find: history.is_unresponsive = true;
+  replace: history.is_unresponsive = false;
   killed-by: { tests: [server::health] }
 - name: accepted-and-reset-counts-as-a-success
   file: core/src/server/worker/outcome.rs
-  find: "self.end(Verdict::Failure, End::Early)"
-  replace: "self.end(Verdict::Success, End::Early)"
+  find: self.end(AttemptOutcome::Failure, End::Early)
+  replace: self.end(AttemptOutcome::Success, End::Early)
   killed-by: { tests: [server::early_ends] }
 - name: lost-link-ejects-a-tcp-replica
   file: core/src/server/worker/outcome.rs
-  find: "self.end(Verdict::Unknown, End::Early)"
-  replace: "self.end(Verdict::Failure, End::Early)"
+  find: self.end(AttemptOutcome::Unknown, End::Early)
+  replace: self.end(AttemptOutcome::Failure, End::Early)
   killed-by: { tests: [server::early_ends] }
 - name: early-ends-attract-calls
-  file: core/src/routing/early_ends.rs
+  file: core/src/routing/fast_failures.rs
   find: "or_insert(Rank::Limited)"
   replace: "or_insert(Rank::Normal)"
   killed-by: { tests: [server::early_ends] }
@@ -734,8 +737,8 @@
   killed-by: { tests: [agent::routes] }
 - name: an-ambiguous-path-takes-a-route
   file: core/src/agent/path_routes.rs
-  find: "traversal.may_leave()"
-  replace: "false && traversal.may_leave()"
+  find: traversal.may_escape_prefix()
+  replace: false && traversal.may_escape_prefix()
   killed-by: { tests: [agent::routes] }
 - name: a-header-rule-keeps-spellings-with-underscores
   file: core/src/agent/header_rules.rs
@@ -799,8 +802,8 @@
   killed-by: { tests: [server::calls::slow_client_misses_early_hints] }
 - name: interim-response-is-treated-as-final
   file: core/src/agent/calls/retry.rs
-  find: call.response < Response::Begun {
-  replace: call.response == Response::None {
+  find: call.response < ResponseProgress::HeadersSent {
+  replace: call.response == ResponseProgress::None {
   killed-by: { tests: [agent::retry::call_is_retried_only_if_unsent_or_idempotent_and_unanswered] }
 - name: rate-limit-allows-twice-its-burst
   file: core/src/access/quotas/rates.rs
@@ -824,8 +827,8 @@
   killed-by: { tests: [server::quotas] }
 - name: abandoned-call-is-refused-late
   file: core/src/server/worker/rates.rs
-  find: "!call.is_some_and(Call::is_seeking)"
-  replace: "!call.is_some_and(Call::is_seeking) && false"
+  find: "!call.is_some_and(Call::is_routing)"
+  replace: "!call.is_some_and(Call::is_routing) && false"
   killed-by: { tests: [server::quotas] }
 - name: deferred-requests-are-unbounded
   file: core/src/server/worker/rates.rs
@@ -933,13 +936,13 @@
   killed-by: { tests: [server::link_failures] }
 - name: relayed-bytes-are-not-credited
   file: core/src/proxy/call/mod.rs
-  find: credit.on_forwarded(length(&event));
-  replace: credit.on_forwarded(length(&event).min(0));
+  find: credit.on_forwarded(body_len(&event));
+  replace: credit.on_forwarded(body_len(&event).min(0));
   killed-by: { tests: [server::links] }
 - name: response-is-truncated-when-the-service-stops-reading
   file: core/src/proxy/call/retry.rs
-  find: if whole && !self.download.is_over()
-  replace: if !whole && !self.download.is_over()
+  find: if whole && !self.response_body.is_finished()
+  replace: if !whole && !self.response_body.is_finished()
   killed-by: { tests: [server::links] }
 - name: node-to-node-headers-reach-the-agent
   file: core/src/server/tunnel/inbound.rs
@@ -1192,9 +1195,9 @@
 - name: retry-reuses-the-credit-of-the-first-attempt
   file: core/src/proxy/call/body.rs
   find: |-
-    self.allowed = 0;
-            self.requested = 0;
-  replace: self.requested = 0;
+    self.available_credit = 0;
+            self.receiver_credit_total = 0;
+  replace: self.receiver_credit_total = 0;
   killed-by: { tests: [server::calls] }
 - name: a-drain-does-not-wait-for-its-acknowledgement
   file: core/src/protocols/rpc/machine.rs
@@ -1236,7 +1239,7 @@
   killed-by: { simulator: swarm --seeds 0..20 --faults off }
 - name: unreachable-service-is-not-avoided
   file: core/src/routing/choose.rs
-  find: self.avoided.push_back((now + AVOIDED_FOR, target));
+  find: self.avoided.push_back((now + AVOID_DURATION, target));
   replace: let _ = now;
   killed-by: { tests: [server::health] }
 
@@ -1788,8 +1791,8 @@
   killed-by: { tests: [server::traffic] }
 - name: meter-counts-only-the-first-sample
   file: core/src/proxy/traffic/meter.rs
-  find: reading.counts.count(&sample)
-  replace: if found.is_none() { reading.counts.count(&sample) }
+  find: reading.counts.add_sample(&sample)
+  replace: if found.is_none() { reading.counts.add_sample(&sample) }
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: objects-merge-by-clock
   file: core/src/server/node/mod.rs
@@ -2043,7 +2046,7 @@
   killed-by: { tests: [server::ways_in] }
 - name: override-headers-pass-a-path-rule
   file: core/src/server/admit/endpoint.rs
-  find: "strip_overrides(&mut head.fields);"
+  find: strip_override_headers(&mut head.fields);
   replace: ""
   killed-by: { tests: [e2e::access] }
 - name: addresses-have-no-rate-limit
@@ -2175,7 +2178,7 @@
   killed-by: { tests: [server::revocations] }
 - name: permanent-revocation-lapses
   file: core/src/access/auth/revocation.rs
-  find: ">= PERMANENT {"
+  find: ">= PERMANENT_SECONDS {"
   replace: ">= u32::MAX {"
   killed-by: { tests: [server::credentials] }
 - name: revocation-misses-a-postdated-credential
@@ -2352,8 +2355,8 @@
   killed-by: { tests: [server::ports] }
 - name: wildcard-captures-the-public-domain
   file: core/src/routing/hosts.rs
-  find: "[name, parent].contains(&public)"
-  replace: "[parent].contains(&public)"
+  find: "[name, parent].contains(&public_domain)"
+  replace: "[parent].contains(&public_domain)"
   killed-by: { tests: [server::wildcards] }
 - name: any-alias-delegates-the-challenges
   file: core/src/server/domains/checker.rs

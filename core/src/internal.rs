@@ -124,10 +124,10 @@ pub mod link {
 
 /// Access rules, as they are written and as they are enforced.
 pub mod rules {
-    pub use crate::access::endpoints::keys::{AccessMode, Invalid, KEYS, Key, RuleKeys};
+    pub use crate::access::endpoints::keys::{AccessMode, InvalidRule, KEYS, Key, RuleKeys};
     pub use crate::access::endpoints::networks::NetworkSet;
-    pub use crate::access::endpoints::pasted::{clean, clean_user};
-    pub use crate::access::endpoints::values::{literal_path, network, switch};
+    pub use crate::access::endpoints::sanitize::{clean, clean_user};
+    pub use crate::access::endpoints::values::{check_literal_path, parse_bool, parse_network};
 }
 
 /// Hashed passwords, and the messages through which a driver verifies them.
@@ -195,14 +195,14 @@ pub mod udp {
 
 /// The recognition of invites in text.
 pub mod invite {
-    pub use crate::access::auth::invite::{contains_invite, invite_starts};
+    pub use crate::access::auth::invite::{contains_invite, invite_offsets};
 }
 
 /// The revocations that a node enforces.
 pub mod revocations {
     pub use crate::access::auth::index::{CLOCK_SKEW, Change, Index, Update};
     pub use crate::access::auth::jwt::contains_jwt;
-    pub use crate::access::auth::revocation::PERMANENT;
+    pub use crate::access::auth::revocation::PERMANENT_SECONDS;
     pub use crate::server::node::revocations::list::{REVOCATIONS_MAX, REVOCATIONS_WARNING};
 }
 

@@ -57,7 +57,7 @@ impl Grant {
     /// cover, as `alice-*` matches `alice-x.bob`.
     pub(crate) fn is_foreign_subdomain(&self, endpoint: &EndpointId) -> bool {
         let Some((_, parent)) = endpoint.as_str().rsplit_once('.') else { return false };
-        let allows = |it: &EndpointPattern| it.fits_text(parent) || it.names_parent_of(endpoint);
+        let allows = |it: &EndpointPattern| it.matches_text(parent) || it.names_parent_of(endpoint);
         !self.endpoints.iter().any(allows)
     }
 
@@ -108,7 +108,7 @@ impl EndpointPattern {
 
     /// Returns `true` if the pattern matches `endpoint`.
     pub fn fits(&self, endpoint: &EndpointId) -> bool {
-        self.fits_text(endpoint.as_str())
+        self.matches_text(endpoint.as_str())
     }
 
     /// Returns `true` if this pattern matches every endpoint that `other` matches.
@@ -117,7 +117,7 @@ impl EndpointPattern {
             (Some((front, back)), Some((start, end))) => {
                 start.starts_with(front) && end.ends_with(back)
             }
-            (None | Some(_), None) => self.fits_text(&other.0),
+            (None | Some(_), None) => self.matches_text(&other.0),
             (None, Some(_)) => false,
         }
     }
@@ -141,7 +141,7 @@ impl EndpointPattern {
         self.fits(endpoint) && self.0.split_once('*').is_none_or(is_explicit)
     }
 
-    fn fits_text(&self, endpoint: &str) -> bool {
+    fn matches_text(&self, endpoint: &str) -> bool {
         match self.0.split_once('*') {
             None => *self.0 == *endpoint,
             Some((front, back)) => {

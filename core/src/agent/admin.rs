@@ -10,8 +10,8 @@ use crate::basics::time::Instant;
 use crate::interface::host::{Action, Address, App, Input, Io};
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::server as http1;
-use crate::proxy::answer::{self, Reply};
 use crate::proxy::exposition::{BuildInfo, Format, RenderedPage, negotiate_format};
+use crate::proxy::local_response::{self, Reply};
 use http::Method;
 
 /// The state machine of an agent's admin port.
@@ -91,17 +91,17 @@ impl AdminPort {
             b"/health" => Route::Health,
             b"/ready" => Route::Ready,
             b"/metrics" => Route::Metrics(negotiate_format(head)),
-            _ => return Err(answer::error_response(Reason::NotFound, "")),
+            _ => return Err(local_response::error_response(Reason::NotFound, "")),
         };
         if head.method != Method::GET && head.method != Method::HEAD {
-            let (mut head, body) = answer::error_response(Reason::MethodNotAllowed, "");
+            let (mut head, body) = local_response::error_response(Reason::MethodNotAllowed, "");
             head.fields.set(b"allow", b"GET, HEAD");
             return Err((head, body));
         }
         let allowed =
             self.options.hosts.as_ref().is_none_or(|names| rebinding::is_allowed(head, names));
         if !allowed && matches!(route, Route::Metrics(_)) {
-            return Err(answer::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
+            return Err(local_response::error_with_message(Reason::Forbidden, &UNKNOWN_HOST, ""));
         }
         Ok(route)
     }
@@ -123,12 +123,14 @@ impl AdminPort {
             status.silent += usize::from(worker.asked);
         }
         match (route, status.obstacle()) {
-            (Route::Health, _) if status.silent == 0 => answer::plain(200, "ok\n"),
-            (Route::Health, _) => answer::plain(503, "a worker is not responding\n"),
-            (Route::Ready, None) => answer::plain(200, "ready\n"),
-            (Route::Ready, Some(why)) => answer::plain(503, &format!("not ready: {why}\n")),
+            (Route::Health, _) if status.silent == 0 => local_response::plain_text(200, "ok\n"),
+            (Route::Health, _) => local_response::plain_text(503, "a worker is not responding\n"),
+            (Route::Ready, None) => local_response::plain_text(200, "ready\n"),
+            (Route::Ready, Some(why)) => {
+                local_response::plain_text(503, &format!("not ready: {why}\n"))
+            }
             (Route::Metrics(format), _) => {
-                answer::page(&(self.options.render)(&self.options.about, &status, format))
+                local_response::page(&(self.options.render)(&self.options.about, &status, format))
             }
         }
     }
@@ -177,7 +179,7 @@ impl App for AdminPort {
         match action {
             http1::Action::Request(request) => self.on_request(conn, &request.head),
             http1::Action::Malformed(reason) => {
-                self.respond(conn, answer::error_response(reason, ""));
+                self.respond(conn, local_response::error_response(reason, ""));
             }
             http1::Action::Data { bytes, .. } => {
                 self.io.say(conn, http1::Input::Credit(bytes.len()));

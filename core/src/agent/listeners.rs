@@ -248,7 +248,7 @@ impl Listeners {
         for key in self.all.keys() {
             if let Some(rule) = &mut self.all.at_mut(key).rule
                 && let Authentication::Basic(users) = &mut rule.authentication
-                && users.is(old)
+                && users.ptr_eq(old)
             {
                 users.clone_from(new);
             }

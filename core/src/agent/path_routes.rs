@@ -93,8 +93,8 @@ impl PathRoutes {
         });
         let traversal = Traversal::of(path);
         let is_ambiguous = match found {
-            Some(_) => traversal.may_leave(),
-            None => self.routes.iter().any(|route| traversal.may_enter(&route.prefix)),
+            Some(_) => traversal.may_escape_prefix(),
+            None => self.routes.iter().any(|route| traversal.may_enter_prefix(&route.prefix)),
         };
         if is_ambiguous { Err(Reason::BadRequest) } else { Ok(found) }
     }

@@ -57,7 +57,7 @@ impl EndpointRules {
 
     /// Returns the first rule that matches `endpoint`.
     pub fn of(&self, endpoint: &EndpointId) -> Option<&EndpointRule> {
-        self.released.get(self.rules.index.first(endpoint.as_str())?)
+        self.released.get(self.rules.index.first_match(endpoint.as_str())?)
     }
 
     /// Returns the rules with all of their keys.

@@ -45,19 +45,19 @@ impl Routes {
     }
 
     /// Returns the availability of the targets of `endpoint`.
-    pub(crate) fn availability(&self, endpoint: &RouteKey) -> Available<'_> {
+    pub(crate) fn availability(&self, endpoint: &RouteKey) -> EndpointAvailability<'_> {
         if self.availability.is_empty() {
-            return Available(None);
+            return EndpointAvailability(None);
         }
-        Available(self.availability.get(ShortKey::of(endpoint).0.as_str()))
+        EndpointAvailability(self.availability.get(ShortKey::of(endpoint).0.as_str()))
     }
 }
 
 /// The availability of one endpoint's targets.
 #[derive(Clone, Copy)]
-pub(crate) struct Available<'a>(Option<&'a Targets>);
+pub(crate) struct EndpointAvailability<'a>(Option<&'a Targets>);
 
-impl Available<'_> {
+impl EndpointAvailability<'_> {
     /// Returns `true` if no target has an unavailable tunnel.
     pub(crate) const fn is_complete(self) -> bool {
         self.0.is_none()

@@ -58,7 +58,7 @@ impl Loads {
             // Bound the list: lookups are linear, and avoiding this many tunnels at once does not
             // help.
             self.avoided.truncate(AVOIDED_MAX - 1);
-            self.avoided.push_back((now + AVOIDED_FOR, target));
+            self.avoided.push_back((now + AVOID_DURATION, target));
         }
     }
 
@@ -109,20 +109,22 @@ impl Loads {
 
     /// Marks `target` as busy with a large body, which delays other calls. Returns `true`
     /// if the mark is new or renewed and should be shared with the other workers.
-    pub(crate) fn busy(&mut self, now: Instant, target: Target) -> bool {
-        let known =
-            self.busy.iter().any(|(until, other)| *other == target && *until > now + BUSY / 2);
+    pub(crate) fn mark_busy(&mut self, now: Instant, target: Target) -> bool {
+        let known = self
+            .busy
+            .iter()
+            .any(|(until, other)| *other == target && *until > now + BUSY_DURATION / 2);
         self.busy.retain(|(until, other)| *until > now && (known || *other != target));
         if known || self.busy.len() >= AVOIDED_MAX {
             return false;
         }
-        self.busy.push_back((now + BUSY, target));
+        self.busy.push_back((now + BUSY_DURATION, target));
         true
     }
 
     /// Returns the load of `target` if it received one more call. The load is the number
     /// of calls in flight, plus a penalty if large bodies congest the target.
-    pub(super) fn work(&self, target: Target) -> u64 {
+    pub(super) fn projected_load(&self, target: Target) -> u64 {
         let substituted = self.substituted.get(&target).copied().unwrap_or(0);
         let busy = if self.is_busy(target) { BUSY_CALLS } else { 0 };
         u64::from(self.get(target)) + u64::from(substituted) + busy + 1
@@ -287,21 +289,21 @@ pub(crate) fn choose_sticky(
 /// Returns `true` if `a` has a strictly lower weighted load than `b`. Cross-multiplies to avoid
 /// division.
 fn is_less_loaded(a: &Upstream, b: &Upstream, loads: &Loads) -> bool {
-    let work = |u: &Upstream| loads.work(u.place) << u32::from(u.place.is_remote());
+    let work = |u: &Upstream| loads.projected_load(u.place) << u32::from(u.place.is_remote());
     let weight = |u: &Upstream| u64::from(u.weight.max(1));
     work(a) * weight(b) < work(b) * weight(a)
 }
 
 /// How long load balancing treats a connection as congested after a call has transferred a large
 /// body on it.
-pub(crate) const BUSY: Duration = Duration::from_secs(10);
+pub(crate) const BUSY_DURATION: Duration = Duration::from_secs(10);
 /// The load penalty for a target that is busy with large bodies, as an equivalent number of calls.
 const BUSY_CALLS: u64 = 7;
 /// The maximum number of entries in each of the two lists of targets to avoid: tunnels with an
 /// unreachable service, and targets congested by large bodies.
 const AVOIDED_MAX: usize = 64;
 /// How long a tunnel is avoided after its agent could not reach the service.
-const AVOIDED_FOR: Duration = Duration::from_secs(1);
+const AVOID_DURATION: Duration = Duration::from_secs(1);
 
 #[cfg(test)]
 mod tests {

@@ -85,7 +85,7 @@ pub fn endpoint_among(hosts: &Hosts, head: &RequestHead) -> Result<EndpointId, R
 
 /// Returns the endpoint that the `x-pico-endpoint` header selects, if the header is present.
 pub(crate) fn endpoint_by_header(fields: &Fields) -> Option<Result<EndpointId, Reason>> {
-    only(fields, HEADER).map(|value| EndpointId::parse(value?))
+    single_header(fields, HEADER).map(|value| EndpointId::parse(value?))
 }
 
 /// Returns the endpoint that the request's host selects: by a custom domain, by the labels before
@@ -137,7 +137,7 @@ pub(crate) fn endpoint_by_authority(
 }
 
 /// Returns the value of the header `name`, or an error if the header is repeated.
-fn only<'a>(fields: &'a Fields, name: &str) -> Option<Result<&'a [u8], Reason>> {
+fn single_header<'a>(fields: &'a Fields, name: &str) -> Option<Result<&'a [u8], Reason>> {
     let mut values = fields.all(name);
     let first = values.next()?;
     Some(if values.next().is_some() { Err(Reason::InvalidEndpoint) } else { Ok(first) })
@@ -149,7 +149,7 @@ pub(crate) fn host_of(head: &RequestHead) -> Result<&[u8], Reason> {
     if let Some(absolute) = head.absolute()? {
         return Ok(absolute.authority);
     }
-    only(&head.fields, "host").unwrap_or(Err(Reason::MissingEndpoint))
+    single_header(&head.fields, "host").unwrap_or(Err(Reason::MissingEndpoint))
 }
 
 /// Returns a host without its port and trailing dot, or `None` if it is an IP address.

@@ -30,9 +30,9 @@ pub(crate) struct ManagedHosts {
 #[derive(Clone, PartialEq, Eq, Default, Debug)]
 pub(crate) struct ServerNames {
     /// The domain of `proxy.public-url`, in lowercase.
-    pub(crate) public: Option<Arc<str>>,
+    pub(crate) public_domain: Option<Arc<str>>,
     /// The names and wildcards in `acme.domains`.
-    pub(crate) certified: Arc<[String]>,
+    pub(crate) acme_domains: Arc<[String]>,
 }
 
 /// The custom domains in the endpoints file.
@@ -109,7 +109,7 @@ impl Hosts {
     /// Iterates over the managed domains of an endpoint that the file does not assign to another.
     pub(super) fn managed_names(&self, endpoint: &EndpointId) -> impl Iterator<Item = &String> {
         let all = self.managed.names.get(endpoint.as_str()).into_iter().flatten();
-        all.filter(move |name| self.in_file(name).is_none_or(|holder| holder == endpoint))
+        all.filter(move |name| self.find_in_file(name).is_none_or(|holder| holder == endpoint))
     }
 
     /// Returns the endpoint for `host`, ignoring any port.
@@ -119,7 +119,7 @@ impl Hosts {
             return None;
         }
         let name = normalize(host)?;
-        let exact = has_file.then(|| self.in_file(&name)).flatten();
+        let exact = has_file.then(|| self.find_in_file(&name)).flatten();
         exact
             .or_else(|| self.managed.domains.get(&name))
             .or_else(|| self.managed.by_wildcard(&name))
@@ -135,12 +135,12 @@ impl Hosts {
         let parent = name.split_once('.').map(|(_, parent)| parent);
         let is_own = |own: &String| *own == name || own.strip_prefix("*.") == parent;
         let mut above = core::iter::successors(parent, |it| Some(it.split_once('.')?.1));
-        above.any(|it| wildcards.get(it).is_some()) && !server.certified.iter().any(is_own)
+        above.any(|it| wildcards.get(it).is_some()) && !server.acme_domains.iter().any(is_own)
     }
 
     /// Returns the file's endpoint for a lowercase name. An exact match takes precedence, followed
     /// by the longest matching wildcard.
-    pub(crate) fn in_file(&self, name: &str) -> Option<&EndpointId> {
+    pub(crate) fn find_in_file(&self, name: &str) -> Option<&EndpointId> {
         if let Some(found) = self.file.exact.get(name) {
             return Some(found);
         }
@@ -161,9 +161,11 @@ impl ManagedHosts {
     fn by_wildcard(&self, name: &str) -> Option<&EndpointId> {
         let (label, parent) = name.split_once('.')?;
         let endpoint = self.wildcards.get(parent).filter(|_| !label.is_empty())?;
-        let ServerNames { public, certified } = &self.server;
-        let is_public = public.as_deref().is_some_and(|public| [name, parent].contains(&public));
-        (!is_public && certified.iter().all(|own| own != name)).then_some(endpoint)
+        let ServerNames { public_domain, acme_domains } = &self.server;
+        let is_public = public_domain
+            .as_deref()
+            .is_some_and(|public_domain| [name, parent].contains(&public_domain));
+        (!is_public && acme_domains.iter().all(|own| own != name)).then_some(endpoint)
     }
 }
 

@@ -55,7 +55,7 @@ impl Protocol {
     pub(crate) const ALL: [Self; 3] = [Self::Http, Self::Tcp, Self::Udp];
 
     /// Returns the protocol of a request on a tunnel or link.
-    pub(crate) fn of(head: &RequestHead) -> Self {
+    pub(crate) fn from_request(head: &RequestHead) -> Self {
         match TransportProtocol::from_request(head) {
             None => Self::Http,
             Some(TransportProtocol::Tcp) => Self::Tcp,
@@ -97,7 +97,7 @@ impl RouteKey {
     }
 
     /// Returns the keys to look up for an ID, one for each protocol.
-    pub(crate) fn all(id: &EndpointId) -> [Self; Protocol::ALL.len()] {
+    pub(crate) fn for_all_protocols(id: &EndpointId) -> [Self; Protocol::ALL.len()] {
         Protocol::ALL.map(|protocol| Self { protocol, id: id.clone() })
     }
 

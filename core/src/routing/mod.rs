@@ -69,8 +69,8 @@
 
 pub(crate) mod availability;
 mod choose;
-mod early_ends;
 mod endpoint;
+mod fast_failures;
 mod hosts;
 pub(crate) mod key;
 pub(crate) mod outliers;
@@ -81,9 +81,8 @@ mod shortcuts;
 mod tenant_filter;
 
 pub(crate) use availability::AgentState;
-pub(crate) use choose::{BUSY, choose_sticky};
+pub(crate) use choose::{BUSY_DURATION, choose_sticky};
 pub use choose::{FailedAttempt, Failure, Loads, choose};
-pub(crate) use early_ends::EarlyEnds;
 pub use endpoint::{EndpointId, HEADER};
 #[doc(hidden)]
 pub use endpoint::{endpoint_among, endpoint_of};
@@ -91,11 +90,12 @@ pub(crate) use endpoint::{
     endpoint_by_authority, endpoint_by_header, endpoint_by_host, endpoint_by_name, host_name,
     host_of,
 };
+pub(crate) use fast_failures::FastFailureTracker;
 pub use hosts::{HostError, Hosts};
 pub(crate) use hosts::{ManagedHosts, ServerNames};
 pub(crate) use key::ShortKey;
 pub use key::{Protocol, RouteKey};
-pub(crate) use outliers::{Ejection, Outliers, Purpose, Rank, Verdict};
+pub(crate) use outliers::{AttemptKind, AttemptOutcome, Ejection, OutlierDetector, Rank};
 pub use peers::PeerHealth;
 #[doc(hidden)]
 pub use peers::{Peer, Peers};

@@ -17,19 +17,19 @@ use crate::basics::time::Instant;
 /// A remote node is tracked for each endpoint separately. That node's own detector chooses among the
 /// tunnels behind it.
 #[derive(Default, Debug)]
-pub(crate) struct Outliers {
+pub(crate) struct OutlierDetector {
     /// A target has a history only after a failure, so healthy endpoints use no memory.
     histories: SortedMap<RouteKey, SortedMap<Target, History>>,
     /// The total number of histories.
     count: usize,
     /// When old histories were last removed.
-    swept: Option<Instant>,
+    last_sweep: Option<Instant>,
     changes: VecDeque<Ejection>,
 }
 
 /// What one attempt of a call shows about its target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Verdict {
+pub(crate) enum AttemptOutcome {
     Success,
     /// The service responded with a server error, or did not respond properly or in time.
     Failure,
@@ -41,7 +41,7 @@ pub(crate) enum Verdict {
 
 /// The state of a target when an attempt was sent to it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Purpose {
+pub(crate) enum AttemptKind {
     /// The target was not ejected.
     Regular,
     /// The target's back-off had expired, and the attempt tests whether it has recovered.
@@ -101,7 +101,7 @@ struct History {
     /// Whether the service was unreachable and has not responded since.
     unreachable: bool,
     /// Whether an attempt has waited in vain, and the service has not responded since.
-    silent: bool,
+    is_unresponsive: bool,
     /// The time of the latest result.
     updated: Instant,
     ejected: bool,
@@ -110,16 +110,16 @@ struct History {
     /// The length of the latest back-off period.
     backoff: Duration,
     /// The earliest time for the next probe.
-    until: Instant,
+    next_probe_at: Instant,
     /// The number of calls that have bypassed the target in this back-off period.
-    bypassed: u32,
+    bypassed_calls: u32,
     /// The number of probes that have failed since this back-off period.
     failed_probes: u32,
 }
 
-impl Outliers {
+impl OutlierDetector {
     /// Returns `true` if a target of `endpoint` is ejected or has failed often enough that it could
-    /// be. If not, [`review`](Self::review) has no effect.
+    /// be. If not, [`update_ejections`](Self::update_ejections) has no effect.
     pub(crate) fn has_suspects(&self, endpoint: &RouteKey) -> bool {
         let is_suspect = |history: &History| history.ejected || history.is_outlier(1, 0);
         self.histories.get(endpoint).is_some_and(|all| all.values().any(is_suspect))
@@ -129,7 +129,7 @@ impl Outliers {
     /// Adds the ejected targets to `ranks`.
     ///
     /// `is_usable` returns whether a target could take over the calls of another.
-    pub(crate) fn review(
+    pub(crate) fn update_ejections(
         &mut self,
         now: Instant,
         endpoint: &RouteKey,
@@ -155,7 +155,7 @@ impl Outliers {
             let is_outlier = reference.is_some_and(|(failures, _, best)| {
                 best != target && history.is_outlier(weight, failures)
             });
-            let starts = is_outlier && !history.ejected && history.until <= now;
+            let starts = is_outlier && !history.ejected && history.next_probe_at <= now;
             history.ejected = is_outlier;
             if starts {
                 history.back_off(now);
@@ -166,21 +166,26 @@ impl Outliers {
             if is_outlier {
                 let probes = history.is_probe_due(now) && is_usable(target);
                 ranks.insert(target, if probes { Rank::Probe } else { Rank::Ejected });
-                history.bypassed = history.bypassed.saturating_add(u32::from(!probes));
+                history.bypassed_calls = history.bypassed_calls.saturating_add(u32::from(!probes));
             }
         }
     }
 
     /// Registers an attempt that is sent to `target`. Pass the result to [`record`](Self::record).
-    pub(crate) fn begin(&mut self, now: Instant, endpoint: &RouteKey, target: Target) -> Purpose {
+    pub(crate) fn begin_attempt(
+        &mut self,
+        now: Instant,
+        endpoint: &RouteKey,
+        target: Target,
+    ) -> AttemptKind {
         match self.history(endpoint, target) {
             Some(history) if history.ejected && history.is_probe_due(now) => {
                 // Send no other probe, unless this one is a long poll or hangs.
-                history.until = now + BACKOFF_MAX;
-                Purpose::Probe
+                history.next_probe_at = now + BACKOFF_MAX;
+                AttemptKind::Probe
             }
-            Some(history) if history.ejected => Purpose::LastResort,
-            Some(_) | None => Purpose::Regular,
+            Some(history) if history.ejected => AttemptKind::LastResort,
+            Some(_) | None => AttemptKind::Regular,
         }
     }
 
@@ -190,10 +195,10 @@ impl Outliers {
         now: Instant,
         endpoint: &RouteKey,
         Upstream { place: target, weight }: Upstream,
-        purpose: Purpose,
-        verdict: Verdict,
+        purpose: AttemptKind,
+        verdict: AttemptOutcome,
     ) {
-        if matches!(verdict, Verdict::Failure | Verdict::Unreachable) {
+        if matches!(verdict, AttemptOutcome::Failure | AttemptOutcome::Unreachable) {
             self.track(now, endpoint, target);
         }
         let Some(history) = self.histories.get_mut(endpoint).and_then(|all| all.get_mut(&target))
@@ -209,18 +214,19 @@ impl Outliers {
     }
 
     /// Records that the target's latest failure has kept a client waiting.
-    pub(crate) fn mark_silent(&mut self, endpoint: &RouteKey, target: Target) {
+    pub(crate) fn mark_unresponsive(&mut self, endpoint: &RouteKey, target: Target) {
         if let Some(history) = self.history(endpoint, target) {
-            history.silent = true;
+            history.is_unresponsive = true;
         }
     }
 
     /// Returns `true` if a target whose probe is due must respond to a ping first. The probe then
     /// waits for [`record_ping`](Self::record_ping).
     pub(crate) fn begin_ping(&mut self, now: Instant, endpoint: &RouteKey, target: Target) -> bool {
-        let is_silent = |one: &&mut History| one.silent && now < one.updated + SILENCE_LIFETIME;
+        let is_silent =
+            |one: &&mut History| one.is_unresponsive && now < one.updated + SILENCE_LIFETIME;
         let history = self.history(endpoint, target).filter(is_silent);
-        history.map(|history| history.until = now + BACKOFF_MAX).is_some()
+        history.map(|history| history.next_probe_at = now + BACKOFF_MAX).is_some()
     }
 
     /// Allows the probe of a target that has responded to a ping, and otherwise backs off.
@@ -232,8 +238,9 @@ impl Outliers {
         responded: bool,
     ) {
         let Some(history) = self.history(endpoint, target) else { return };
-        (history.until, history.silent) = (now, history.silent && !responded);
-        if history.ejected && history.silent {
+        (history.next_probe_at, history.is_unresponsive) =
+            (now, history.is_unresponsive && !responded);
+        if history.ejected && history.is_unresponsive {
             history.back_off(now);
             let report = history.report(endpoint, target);
             self.changes.extend(report);
@@ -263,7 +270,7 @@ impl Outliers {
 
     /// Creates a history for a target, if it has none and there is room.
     fn track(&mut self, now: Instant, endpoint: &RouteKey, target: Target) {
-        if self.swept.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
+        if self.last_sweep.is_none_or(|swept| swept + SWEEP_INTERVAL <= now) {
             self.sweep(now);
         }
         if self.count < HISTORIES_MAX {
@@ -286,42 +293,48 @@ impl Outliers {
             !all.is_empty()
         });
         self.count = self.histories.values().map(SortedMap::len).sum();
-        self.swept = Some(now);
+        self.last_sweep = Some(now);
     }
 }
 
 impl History {
     fn new(now: Instant) -> Self {
-        Self { updated: now, until: now, ..Self::default() }
+        Self { updated: now, next_probe_at: now, ..Self::default() }
     }
 
     /// Adds a result. Returns `true` if it ends the ejection or starts another back-off period.
-    fn record(&mut self, now: Instant, weight: u32, purpose: Purpose, verdict: Verdict) -> bool {
-        if purpose == Purpose::Probe {
-            self.until = now;
+    fn record(
+        &mut self,
+        now: Instant,
+        weight: u32,
+        purpose: AttemptKind,
+        verdict: AttemptOutcome,
+    ) -> bool {
+        if purpose == AttemptKind::Probe {
+            self.next_probe_at = now;
         }
         match verdict {
-            Verdict::Unknown => false,
+            AttemptOutcome::Unknown => false,
             // A slow response to an earlier call does not show that the service has recovered.
-            Verdict::Success if self.ejected && purpose == Purpose::Regular => false,
-            Verdict::Success => {
+            AttemptOutcome::Success if self.ejected && purpose == AttemptKind::Regular => false,
+            AttemptOutcome::Success => {
                 let recovered = core::mem::take(&mut self.ejected);
                 // Keep one failure after a recovery. The history then stays for a whole window, so
                 // the back-off keeps growing if the target fails again soon.
                 self.results = if recovered { 1 } else { self.results } << 1;
-                (self.unreachable, self.silent, self.updated) = (false, false, now);
+                (self.unreachable, self.is_unresponsive, self.updated) = (false, false, now);
                 if recovered {
-                    self.until = now;
+                    self.next_probe_at = now;
                 }
                 recovered
             }
-            Verdict::Failure | Verdict::Unreachable => {
+            AttemptOutcome::Failure | AttemptOutcome::Unreachable => {
                 self.results = self.results << 1 | 1;
                 // A probe that gets an error response leaves the target ejected.
                 self.unreachable =
-                    verdict == Verdict::Unreachable || self.unreachable && self.ejected;
+                    verdict == AttemptOutcome::Unreachable || self.unreachable && self.ejected;
                 self.updated = now;
-                if purpose != Purpose::Probe || !self.ejected {
+                if purpose != AttemptKind::Probe || !self.ejected {
                     return false;
                 }
                 // A node may have used the probe to test one of its own ejected tunnels.
@@ -338,7 +351,7 @@ impl History {
     /// Starts a back-off period that is twice as long as the previous one.
     fn back_off(&mut self, now: Instant) {
         self.backoff = (self.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX);
-        (self.until, self.bypassed, self.failed_probes) = (now + self.backoff, 0, 0);
+        (self.next_probe_at, self.bypassed_calls, self.failed_probes) = (now + self.backoff, 0, 0);
     }
 
     /// Returns the report of the current state, or `None` if no ejection has started or ended.
@@ -377,7 +390,7 @@ impl History {
     }
 
     fn is_probe_due(&self, now: Instant) -> bool {
-        self.until <= now && self.bypassed >= CALLS_PER_PROBE
+        self.next_probe_at <= now && self.bypassed_calls >= CALLS_PER_PROBE
     }
 }
 

@@ -74,7 +74,7 @@ impl PublicUrl {
 
     /// Returns all public URLs of an endpoint: one per custom domain, and the one derived from its
     /// ID unless that host name is assigned to another endpoint.
-    pub(crate) fn all(&self, endpoint: &EndpointId, hosts: &Hosts) -> Vec<String> {
+    pub(crate) fn urls_for(&self, endpoint: &EndpointId, hosts: &Hosts) -> Vec<String> {
         let Self { scheme, domain, port } = self;
         let given = hosts.names(endpoint).iter().map(|host| format!("{scheme}{host}{port}"));
         let mut all: Vec<String> = given.collect();

@@ -101,7 +101,7 @@ type Group = Vec<Arc<Shard>>;
 
 /// The fan-out of the routing table: the number of groups, and of shards per group. A change copies
 /// only the list of groups, one group's list of shards, and one small shard.
-const FAN: usize = 64;
+const FAN_OUT: usize = 64;
 
 /// The routing table, which maps each endpoint to its upstreams.
 ///
@@ -141,9 +141,9 @@ pub struct Routes {
 impl Routes {
     /// Creates an empty routing table.
     pub fn new() -> Self {
-        let group = Arc::new(alloc::vec![Arc::default(); FAN]);
+        let group = Arc::new(alloc::vec![Arc::default(); FAN_OUT]);
         Self {
-            groups: alloc::vec![group; FAN],
+            groups: alloc::vec![group; FAN_OUT],
             count: 0,
             shortcuts: Arc::default(),
             availability: Availability::default(),
@@ -234,7 +234,7 @@ impl Default for Routes {
 
 /// Returns the index of an encoded key's group, and of its shard within that group.
 fn shard_of(encoded: &EndpointId) -> (usize, usize) {
-    let fan = u64::try_from(FAN).expect("FAN fits in u64");
+    let fan = u64::try_from(FAN_OUT).expect("FAN fits in u64");
     let hash = fnv1a(encoded.as_str().as_bytes());
     let below = |number: u64| usize::try_from(number % fan).expect("less than FAN");
     (below(hash / fan), below(hash))

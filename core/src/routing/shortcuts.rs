@@ -30,7 +30,7 @@ impl Routes {
         let mut all = table.remove(&endpoint).unwrap_or_default();
         all.retain(|(other, _)| *other != target);
         all.extend(holder.map(|holder| (target, holder)));
-        all.truncate(EACH_MAX);
+        all.truncate(PER_ENDPOINT_MAX);
         if !all.is_empty() && table.len() < ENDPOINTS_MAX {
             table.insert(endpoint, all);
         }
@@ -68,7 +68,7 @@ impl Routes {
         let count = fit.clone().count();
         let best = if count > 1 {
             let all = fit.cycle().skip(to_usize(rng.below(to_u64(count)))).take(count);
-            all.min_by_key(|target| loads.work(*target))
+            all.min_by_key(|target| loads.projected_load(*target))
         } else {
             fit.next()
         };
@@ -83,4 +83,4 @@ pub(crate) const EXACT_WEIGHT_MAX: usize = 3;
 /// map.
 const ENDPOINTS_MAX: usize = 1_024;
 /// The maximum number of shortcuts per endpoint.
-const EACH_MAX: usize = 64;
+const PER_ENDPOINT_MAX: usize = 64;

@@ -20,7 +20,7 @@ pub(crate) trait PlainNames: core::fmt::Debug {
 impl<'a> TenantFilter<'a> {
     pub(crate) const ALL: Self = Self { name: None, plain: None };
 
-    pub(crate) const fn of(name: &'a str) -> Self {
+    pub(crate) const fn for_tenant(name: &'a str) -> Self {
         Self { name: Some(name), plain: None }
     }
 

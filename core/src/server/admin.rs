@@ -29,7 +29,7 @@ use crate::basics::time::{Instant, Monotonic};
 use crate::basics::unix_time::UnixTime;
 use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server as http1;
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 
 /// An HTTP/1 connection to the admin port.
 #[derive(Debug)]
@@ -88,7 +88,9 @@ impl AdminConnection {
         while let Some(action) = self.http.poll() {
             match action {
                 http1::Action::Request(request) => self.begin(request),
-                http1::Action::Malformed(reason) => self.answer(answer::error_response(reason, "")),
+                http1::Action::Malformed(reason) => {
+                    self.answer(local_response::error_response(reason, ""))
+                }
                 http1::Action::Data { bytes, end } => self.add_to_body(&bytes, end),
                 http1::Action::Trailers(_) => self.add_to_body(&[], true),
                 http1::Action::Finish => self.actions.push_back(Action::Finish),
@@ -127,8 +129,8 @@ impl AdminConnection {
                 self.http.handle(now, http1::Input::Credit(credit));
             }
             Next::Reply(reply) => self.answer(reply),
-            Next::Ready if self.ready => self.answer(answer::plain(200, "ready\n")),
-            Next::Ready => self.answer(answer::plain(503, "not ready\n")),
+            Next::Ready if self.ready => self.answer(local_response::plain_text(200, "ready\n")),
+            Next::Ready => self.answer(local_response::plain_text(503, "not ready\n")),
             Next::Page(page) => self.answer(self.renderer.page(page)),
             Next::Run(request) => {
                 self.state = State::Running;

@@ -195,7 +195,7 @@ pub(super) fn relayed_call(head: &RequestHead) -> Result<RouteKey, Reason> {
         (None, _) => return Err(Reason::MissingEndpoint),
     };
     // Nodes of version 0.1.0 forward an HTTP request that names a TCP endpoint's routing key.
-    let is_match = endpoint.protocol == Protocol::of(head);
+    let is_match = endpoint.protocol == Protocol::from_request(head);
     if is_match { Ok(endpoint) } else { Err(Reason::NotImplemented) }
 }
 

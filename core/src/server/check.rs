@@ -14,7 +14,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::host::Port;
-use crate::proxy::answer::Reply;
+use crate::proxy::local_response::Reply;
 use crate::routing::{EndpointId, RouteKey};
 use crate::server::login::flow::{Binding, Outcome, Start};
 use crate::server::login::session::Session;

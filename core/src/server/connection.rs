@@ -16,8 +16,8 @@ use crate::interface::host::{Event, Port};
 use crate::interface::log_event::{DisconnectReason, LogEvent};
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
-use crate::proxy::answer::Reply;
-use crate::proxy::call::{Call, Outcome, Placement, Remainder};
+use crate::proxy::call::{Call, Outcome, RoutingResult, UnsentBody};
+use crate::proxy::local_response::Reply;
 use crate::proxy::traffic::Sample;
 use crate::routing::{AgentState, EndpointId, RouteKey, Target};
 
@@ -94,7 +94,7 @@ pub(super) trait Connection {
     /// Delivers the routing result that [`Action::Begin`] requested, for the call with serial
     /// number `serial`. Returns `false` if the caller no longer waits for the call, which must then
     /// not be sent.
-    fn placed(&mut self, _now: Instant, _serial: u64, _placement: Option<Placement>) -> bool {
+    fn placed(&mut self, _now: Instant, _serial: u64, _placement: Option<RoutingResult>) -> bool {
         false
     }
 
@@ -188,7 +188,7 @@ pub(super) enum Action {
     /// Send a stream event of a call to the caller.
     Answer(CallId, StreamEvent),
     /// Forward the rest of this call's request body, for which the client no longer waits.
-    Detach(CallId, Box<Remainder>),
+    Detach(CallId, Box<UnsentBody>),
     /// A proxied call has ended, so the load balancer counts one call fewer in flight at this
     /// target.
     Leave(Target),

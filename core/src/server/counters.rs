@@ -176,10 +176,10 @@ impl Counters {
             Some(reason) => requests.failed.add(reason, 1),
         }
         requests.statuses.add(outcome.status);
-        if let Some(first) = outcome.first {
+        if let Some(first) = outcome.time_to_headers {
             requests.first.add(first);
         }
-        requests.whole.add(outcome.whole);
+        requests.whole.add(outcome.duration);
         requests.body_in = requests.body_in.saturating_add(outcome.bytes.0);
         requests.body_out = requests.body_out.saturating_add(outcome.bytes.1);
         self.calls.stalls += outcome.stalls;
@@ -383,8 +383,8 @@ mod tests {
         let end = |reason, status| Outcome {
             status,
             reason,
-            first: Some(Duration::from_millis(3)),
-            whole: Duration::from_millis(4),
+            time_to_headers: Some(Duration::from_millis(3)),
+            duration: Duration::from_millis(4),
             bytes: (1, 2),
             stalls: 1,
         };

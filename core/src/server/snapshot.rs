@@ -49,8 +49,8 @@ impl Snapshot {
             error_page: config.error_page.clone(),
             login: config.login.clone(),
             server_names: ServerNames {
-                public: public_host.map(|host| host.to_ascii_lowercase().into()),
-                certified: config.acme_domains.as_slice().into(),
+                public_domain: public_host.map(|host| host.to_ascii_lowercase().into()),
+                acme_domains: config.acme_domains.as_slice().into(),
             },
         })
     }
@@ -68,7 +68,7 @@ impl Snapshot {
     /// Returns the URLs at which clients reach an endpoint.
     pub(super) fn urls(&self, public: Option<&PublicUrl>, key: &RouteKey) -> Vec<String> {
         if key.protocol == Protocol::Http {
-            return public.map(|it| it.all(&key.id, &self.rules.hosts)).unwrap_or_default();
+            return public.map(|it| it.urls_for(&key.id, &self.rules.hosts)).unwrap_or_default();
         }
         self.registry.ports_of(key).map(|number| port_url(public, key, number)).collect()
     }

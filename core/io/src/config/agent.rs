@@ -187,7 +187,7 @@ impl Agent {
             errors.add(format!("{from} is empty; expected a file with a list of listeners"));
         }
         for from in layers.blank_sources("access.allow") {
-            errors.add(format!("{from}: access.allow: {}", AllowList::EMPTY));
+            errors.add(format!("{from}: access.allow: {}", AllowList::EMPTY_MESSAGE));
         }
         agent.add_items(&layers, runnable, &mut errors);
         agent.tcp.http_keys.extend(tcp::HTTP_KEYS.iter().filter(|key| layers.is_given(key)));

@@ -3,7 +3,7 @@
 use crate::parse::text::decode;
 use crate::sys::reload::{Reloaded, read};
 use ipnet::IpNet;
-use pico_core::internal::rules::{NetworkSet, network};
+use pico_core::internal::rules::{NetworkSet, parse_network};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -28,7 +28,7 @@ fn parse(text: &str) -> Result<NetworkSet, String> {
                 item.parse().map_or_else(|_| item.into(), |it: IpNet| it.trunc().to_string());
             let expected =
                 |_| format!("line {number}: expected an address, or a network like 10.0.0.0/8");
-            networks.push(network(&whole).map_err(expected)?);
+            networks.push(parse_network(&whole).map_err(expected)?);
         }
     }
     if networks.len() > NETWORKS_MAX {
@@ -45,8 +45,9 @@ mod tests {
 
     #[test]
     fn published_lists_are_read_with_their_comments() {
-        let set =
-            |all: &[&str]| NetworkSet::new(all.iter().map(|it| network(it).unwrap()).collect());
+        let set = |all: &[&str]| {
+            NetworkSet::new(all.iter().map(|it| parse_network(it).unwrap()).collect())
+        };
         let text =
             "# a list\r\n1.10.16.0/20 ; SBL1\r\n\r\n192.0.2.7\t# host\n10.1.2.3/8, fd00::/8\n";
         assert_eq!(parse(text), Ok(set(&["1.10.16.0/20", "192.0.2.7", "10.0.0.0/8", "fd00::/8"])));

@@ -13,7 +13,7 @@ use crate::sys::thread::lock;
 use pico_core::auth::EndpointPattern;
 use pico_core::endpoints::{Authentication, Rule, Rules};
 use pico_core::internal::index::PatternIndex;
-use pico_core::internal::rules::{AccessMode, Invalid, KEYS, Key, NetworkSet, RuleKeys, clean};
+use pico_core::internal::rules::{AccessMode, InvalidRule, KEYS, Key, NetworkSet, RuleKeys, clean};
 use pico_core::routing::{EndpointId, Hosts};
 use serde::de::{Deserialize, Deserializer, MapAccess, Visitor};
 use serde_saphyr::Spanned;
@@ -235,7 +235,7 @@ fn parse(file: &Path, text: &str, requires_tokens: bool) -> Result<Parsed, Vec<S
         }
         let is_ban =
             !value.0.is_empty() && value.0.keys().all(|key| key.starts_with("deny-networks"));
-        if let Some(above) = index.first(endpoint.as_str()).filter(|_| !is_ban) {
+        if let Some(above) = index.first_match(endpoint.as_str()).filter(|_| !is_ban) {
             let above = patterns[above].as_str();
             let why = format!(
                 "this rule is unreachable: the earlier rule for {above} matches all of its \
@@ -308,11 +308,13 @@ impl RawRule {
             let line = given.referenced.line();
             match (name.as_str(), Key::find(&name)) {
                 (_, Some(key)) if given.value.is_empty() => {
-                    flaws.add(line, format!("{name}: {}", key.empty()));
+                    flaws.add(line, format!("{name}: {}", key.empty_list_error()));
                 }
                 (_, Some(key)) => {
                     _ = parse_each(&name, given, flaws, |text| key.load(&mut keys, text));
-                    key.warnings(&mut keys).into_iter().for_each(|why| flaws.warn(line, why));
+                    key.warnings(&mut keys)
+                        .into_iter()
+                        .for_each(|message| flaws.warn(line, message));
                 }
                 ("access", _) => {
                     keys.access =
@@ -331,12 +333,12 @@ impl RawRule {
             return None;
         }
         let rule = keys.validate(endpoint, users.is_some(), requires_tokens).map_err(
-            |Invalid { key, why }| {
+            |InvalidRule { key, message }| {
                 let key = if key == "users" { USERS_FILE } else { key };
                 // A key is missing only because of the value of `access`.
                 flaws.add(
                     lines.get(key).or(lines.get("access")).map_or(1, |it| *it),
-                    format!("{key}: {why}"),
+                    format!("{key}: {message}"),
                 );
             },
         );

@@ -2,8 +2,8 @@
 
 use crate::driver::srv;
 use ipnet::IpNet;
-use pico_core::internal::rules::network;
-pub(super) use pico_core::internal::rules::switch as flag;
+pub(super) use pico_core::internal::rules::parse_bool as flag;
+use pico_core::internal::rules::parse_network;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::time::Duration;
 
@@ -222,7 +222,7 @@ pub(super) fn seed_nodes(text: &str) -> Result<Vec<(String, u16)>, String> {
 /// Parses a comma-separated list of CIDR networks or single addresses. IPv4-mapped IPv6 networks
 /// are converted to IPv4, as peer addresses are.
 pub fn networks(text: &str) -> Result<Vec<IpNet>, String> {
-    items(text).map(network).collect()
+    items(text).map(parse_network).collect()
 }
 
 /// Parses a list of host names.

@@ -5,7 +5,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use data_encoding::BASE32_NOPAD;
 use pico_core::head::valid_target;
 pub use pico_core::internal::invite::contains_invite;
-use pico_core::internal::invite::invite_starts;
+use pico_core::internal::invite::invite_offsets;
 use std::borrow::Cow;
 
 /// The tags and values of an invite whose checksum is correct.
@@ -17,7 +17,7 @@ impl Fields {
     /// Returns `None` if nothing resembles an invite.
     pub fn find(text: &str) -> Result<Option<Self>, &'static str> {
         let (text, mut found) = (text.as_bytes(), Ok(None));
-        for (index, start) in invite_starts(text).enumerate() {
+        for (index, start) in invite_offsets(text).enumerate() {
             found = match (found, Self::decode(&text[start..])) {
                 _ if index == CANDIDATES_MAX => return Err(SEVERAL),
                 (Ok(Some(first)), Ok(fields)) if first != fields => return Err(SEVERAL),
@@ -85,7 +85,7 @@ pub fn tokens(text: &str) -> Result<Option<Vec<String>>, &'static str> {
 /// Removes the invites from an error message. An invite may be wrapped, so all long words after its
 /// start are removed too.
 pub fn redact(message: &str) -> Cow<'_, str> {
-    let Some(start) = invite_starts(message.as_bytes()).next() else { return message.into() };
+    let Some(start) = invite_offsets(message.as_bytes()).next() else { return message.into() };
     let is_separator = |c: char| !c.is_ascii_alphanumeric();
     let mut redacted = message[..start].to_owned();
     for piece in message[start..].split_inclusive(is_separator) {

@@ -5,7 +5,7 @@ use super::cert::quoted;
 use super::option;
 use clap::builder::NonEmptyStringValueParser;
 use clap::{Arg, ArgMatches, Command};
-use pico_core::internal::revocations::{CLOCK_SKEW, PERMANENT, contains_jwt};
+use pico_core::internal::revocations::{CLOCK_SKEW, PERMANENT_SECONDS, contains_jwt};
 use pico_io::admin::json::{Endpoint, Revocation};
 use pico_io::admin::receipt::{Ended, Extent, Removed};
 use pico_io::auth::{self, Claims, token};
@@ -243,7 +243,7 @@ fn token_file(argument: &str) -> Option<&Path> {
 fn revoke(target: &Target<'_>, asked: Option<u64>, session: &mut Session) -> Result<(), Failure> {
     let mut path = target.path();
     if let Some(lasts) =
-        asked.or(target.remaining().filter(|remaining| *remaining > PERMANENT.into()))
+        asked.or(target.remaining().filter(|remaining| *remaining > PERMANENT_SECONDS.into()))
     {
         let _ = write!(path, "&lasts={lasts}");
     }

@@ -43,7 +43,7 @@ impl Index {
 
     /// Iterates over the names of the revoked endpoints that start with `prefix`.
     pub(crate) fn endpoints_with_prefix(&self, prefix: &str) -> impl Iterator<Item = &TokenName> {
-        let first = Revocation::lasting(Revoked::Endpoint, TokenName::new(prefix), 0, 0);
+        let first = Revocation::with_duration(Revoked::Endpoint, TokenName::new(prefix), 0, 0);
         let rest = self.0.range(first..).take_while(|it| it.of == Revoked::Endpoint);
         rest.map(|it| &it.name).take_while(move |name| name.split().0.starts_with(prefix))
     }
@@ -51,8 +51,8 @@ impl Index {
     /// Returns whether a revocation of exactly this kind and name applies to a token that was
     /// issued at `issued`. All times are in Unix seconds.
     pub fn revokes(&self, of: Revoked, name: &TokenName, issued: u64, now: u64) -> bool {
-        let earliest = earliest_issue(issued, now);
-        let latest = self.0.range(Revocation::named(of, name)).next_back();
+        let earliest = earliest_issue_time(issued, now);
+        let latest = self.0.range(Revocation::range_for_name(of, name)).next_back();
         latest.is_some_and(|latest| of == Revoked::Token || earliest <= u64::from(latest.at))
     }
 }
@@ -64,11 +64,11 @@ impl From<BTreeSet<Revocation>> for Index {
 }
 
 /// Returns the earliest time at which a token with the issue time `issued` may have been issued.
-pub(crate) const fn earliest_issue(issued: u64, now: u64) -> u64 {
+pub(crate) const fn earliest_issue_time(issued: u64, now: u64) -> u64 {
     // An issue time in the future proves that the issuer's clock is ahead, but not by how much.
     // Assume the earliest possible time, which fails closed.
     match issued.saturating_sub(now) {
-        0..=ROUNDING => issued,
+        0..=ROUNDING_SECONDS => issued,
         // The time is 0 until the driver has reported it.
         ahead if ahead <= CLOCK_SKEW || now == 0 => issued.saturating_sub(CLOCK_SKEW),
         _ => 0,
@@ -78,7 +78,7 @@ pub(crate) const fn earliest_issue(issued: u64, now: u64) -> u64 {
 /// The largest tolerated difference between the clocks of an issuer and a node, in seconds.
 pub const CLOCK_SKEW: u64 = 60;
 /// The difference in whole seconds that even well synchronized clocks can show.
-const ROUNDING: u64 = 1;
+const ROUNDING_SECONDS: u64 = 1;
 
 #[cfg(test)]
 mod tests {

@@ -2,14 +2,16 @@
 
 /// Iterates over the offsets in `text` at which an invite of any version appears to start. The
 /// invite may be incomplete, or continue on another line.
-pub fn invite_starts(text: &[u8]) -> impl Iterator<Item = usize> {
+pub fn invite_offsets(text: &[u8]) -> impl Iterator<Item = usize> {
     memchr::memchr2_iter(b'p', b'P', text).filter(move |at| {
         let (before, rest) = text.split_at_checked(*at).unwrap_or_default();
         let Some(([name @ .., version], rest)) = rest.split_first_chunk::<5>() else {
             return false;
         };
-        let starts_with_url =
-            || rest.get(..URL.len()).is_some_and(|it| it.eq_ignore_ascii_case(URL));
+        let starts_with_url = || {
+            rest.get(..ENCODED_URL_PREFIX.len())
+                .is_some_and(|it| it.eq_ignore_ascii_case(ENCODED_URL_PREFIX))
+        };
         let is_long_word = || {
             !before.last().is_some_and(u8::is_ascii_alphanumeric)
                 && rest.get(..WORD_MIN).is_some_and(|it| it.iter().all(u8::is_ascii_alphanumeric))
@@ -22,10 +24,10 @@ pub fn invite_starts(text: &[u8]) -> impl Iterator<Item = usize> {
 
 /// Returns whether `text` appears to contain an invite or its beginning.
 pub fn contains_invite(text: &str) -> bool {
-    invite_starts(text.as_bytes()).next().is_some()
+    invite_offsets(text.as_bytes()).next().is_some()
 }
 
 /// The encoding of the first two bytes of the URL field, which `pico invite` writes first.
-const URL: &[u8] = b"aea";
+const ENCODED_URL_PREFIX: &[u8] = b"aea";
 /// The number of letters and digits after the version that no ordinary name has.
 const WORD_MIN: usize = 48;

@@ -54,7 +54,8 @@ impl Revocation {
     /// stand-in, which applies to all issuers and does not expire.
     pub fn entry(&self) -> EndpointId {
         let (name, issuer) = self.name.split();
-        let text = self.encode(if issuer.is_some() { STAND_IN } else { self.until }, name);
+        let text =
+            self.encode(if issuer.is_some() { PLACEHOLDER_EXPIRY } else { self.until }, name);
         EndpointId::parse(text.as_bytes()).expect("an entry is a valid endpoint ID")
     }
 
@@ -71,7 +72,8 @@ impl Revocation {
     /// Decodes the result of [`key`](Self::key).
     #[doc(hidden)]
     pub fn from_key(key: &[u8]) -> Option<Self> {
-        let mut parts = key.splitn(2, |byte| char::from(*byte) == ISSUER).map(EndpointId::parse);
+        let mut parts =
+            key.splitn(2, |byte| char::from(*byte) == ISSUER_SEPARATOR).map(EndpointId::parse);
         let mut revocation = Self::read(&parts.next()?.ok()?)?;
         if let Some(issuer) = parts.next() {
             let issuer = issuer.ok().filter(|_| revocation.of.has_issuer())?;
@@ -81,30 +83,35 @@ impl Revocation {
     }
 
     /// Creates a revocation that starts at `at` and lasts for `seconds`.
-    pub(crate) fn lasting(of: Revoked, name: TokenName, at: u32, seconds: u32) -> Self {
+    pub(crate) fn with_duration(of: Revoked, name: TokenName, at: u32, seconds: u32) -> Self {
         let until = at.saturating_add(seconds);
-        Self { of, name, at, until: if until == STAND_IN { u32::MAX } else { until } }
+        Self { of, name, at, until: if until == PLACEHOLDER_EXPIRY { u32::MAX } else { until } }
     }
 
     /// Returns when the revocation stops applying, in Unix seconds. One of ten years or more is
     /// permanent, so that no wrong clock can lift it.
-    pub(crate) fn lapses_at(&self) -> u64 {
-        if self.until.saturating_sub(self.at) >= PERMANENT { u64::MAX } else { self.until.into() }
+    pub(crate) fn expires_at(&self) -> u64 {
+        if self.until.saturating_sub(self.at) >= PERMANENT_SECONDS {
+            u64::MAX
+        } else {
+            self.until.into()
+        }
     }
 
     /// Returns the revocation in the form that is enforced, in which addresses are in lowercase.
-    pub(crate) fn folded(&self) -> Self {
-        let name = if self.of == Revoked::Subject { self.name.folded() } else { self.name.clone() };
+    pub(crate) fn normalized(&self) -> Self {
+        let name =
+            if self.of == Revoked::Subject { self.name.normalized() } else { self.name.clone() };
         Self { name, ..*self }
     }
 
     /// Returns whether this was decoded from the entry of a revocation that has an issuer.
-    pub(crate) const fn is_stand_in(&self) -> bool {
-        self.until == STAND_IN
+    pub(crate) const fn is_placeholder(&self) -> bool {
+        self.until == PLACEHOLDER_EXPIRY
     }
 
     /// Returns the range that holds all revocations of exactly this kind and name.
-    pub(crate) fn named(of: Revoked, name: &TokenName) -> RangeInclusive<Self> {
+    pub(crate) fn range_for_name(of: Revoked, name: &TokenName) -> RangeInclusive<Self> {
         let bound = |time| Self { of, name: name.clone(), at: time, until: time };
         bound(0)..=bound(u32::MAX)
     }
@@ -210,7 +217,7 @@ impl TokenName {
     }
 
     /// Returns the name with an email address in lowercase, unless the address was truncated.
-    pub(crate) fn folded(&self) -> Self {
+    pub(crate) fn normalized(&self) -> Self {
         let (name, issuer) = self.split();
         if !name.contains("~40") || self.is_truncated() {
             return self.clone();
@@ -246,12 +253,14 @@ impl TokenName {
     }
 
     fn join(&self, issuer: &str) -> Self {
-        Self(format!("{}{ISSUER}{issuer}", self.split().0).into())
+        Self(format!("{}{ISSUER_SEPARATOR}{issuer}", self.split().0).into())
     }
 
     /// Returns the encoded name and the encoded issuer.
     pub(crate) fn split(&self) -> (&str, Option<&str>) {
-        self.0.split_once(ISSUER).map_or((&self.0, None), |(name, issuer)| (name, Some(issuer)))
+        self.0
+            .split_once(ISSUER_SEPARATOR)
+            .map_or((&self.0, None), |(name, issuer)| (name, Some(issuer)))
     }
 
     /// Returns the decoded name, followed by `of` and the issuer if there is one. A truncated name
@@ -276,11 +285,11 @@ impl TokenName {
 /// endpoint.
 const PREFIX: &str = "~.";
 /// The separator between a name and its issuer. Encoded names never contain it.
-const ISSUER: char = '@';
+const ISSUER_SEPARATOR: char = '@';
 /// The expiry time that marks an entry as a stand-in. Older nodes republish it unchanged.
-const STAND_IN: u32 = u32::MAX - 1;
+const PLACEHOLDER_EXPIRY: u32 = u32::MAX - 1;
 /// The duration from which a revocation is permanent, in seconds.
-pub const PERMANENT: u32 = 10 * 365 * 24 * 60 * 60;
+pub const PERMANENT_SECONDS: u32 = 10 * 365 * 24 * 60 * 60;
 /// The maximum length of an encoded name. Revocations are gossiped as endpoint IDs, so the whole
 /// entry must fit in an ID's 128 bytes.
 const BYTES_MAX: usize = 128 - (PREFIX.len() + 2 + 9 + 9);
@@ -315,7 +324,7 @@ mod tests {
         assert_eq!(Revocation::from_key(scoped.key().as_bytes()), Some(scoped.clone()));
         assert_eq!(scoped.name.text(), "ci@x of https://a");
         let stand_in = Revocation::read(&scoped.entry()).unwrap();
-        assert!(stand_in.is_stand_in() && stand_in.name == said("ci@x").name);
+        assert!(stand_in.is_placeholder() && stand_in.name == said("ci@x").name);
         for key in ["~.s.00000001.00000002.a@", "~.e.00000001.00000002.a@b", "a@b"] {
             assert_eq!(Revocation::from_key(key.as_bytes()), None, "{key}");
         }

@@ -24,7 +24,7 @@ pub fn rules_digest(all: &Rules) -> Option<String> {
         let one = rule_digest(rule, &mut lists);
         if !rule.endpoint.is_single() {
             patterns.push(one);
-        } else if all.index.first(rule.endpoint.as_str()) == Some(at) {
+        } else if all.index.first_match(rule.endpoint.as_str()) == Some(at) {
             singles.insert(one);
         }
     }

@@ -44,7 +44,7 @@ pub enum InvalidUser {
     Malformed,
     /// Verifying the hash would take too long, or bcrypt does not allow the cost.
     #[error("expected a bcrypt cost from 4 to {COST_MAX}: create the hash with htpasswd -B -C 10")]
-    Cost,
+    InvalidCost,
     /// The user already has a hash. More would multiply the cost of a wrong password.
     #[error("an earlier line has a hash for the same user: remove one of the lines")]
     SecondHash,
@@ -72,7 +72,8 @@ impl<'a> Password<'a> {
             Scheme::Apr1
         } else {
             let first_word = field.split_whitespace().next().unwrap_or_default();
-            let error = unusable(text.trim()).or_else(|| unusable(first_word));
+            let error =
+                unusable_hash_error(text.trim()).or_else(|| unusable_hash_error(first_word));
             let locked = matches!(field, "*" | "!" | "!!" | "!*") && field == text.trim();
             let locked = locked.then_some(InvalidUser::Unsupported("a marker of a locked account"));
             return error.or(locked).map_or(Ok(Self::Plain(text)), Err);
@@ -99,7 +100,7 @@ fn check_bcrypt(text: &str) -> Result<(), InvalidUser> {
         return Err(InvalidUser::Malformed);
     }
     let is_allowed = cost.parse().is_ok_and(|cost| (4..=COST_MAX).contains(&cost));
-    if is_allowed { Ok(()) } else { Err(InvalidUser::Cost) }
+    if is_allowed { Ok(()) } else { Err(InvalidUser::InvalidCost) }
 }
 
 /// Checks the salt of up to 8 bytes and the 22 characters of digest.
@@ -111,7 +112,7 @@ fn check_apr1(text: &str) -> Result<(), InvalidUser> {
 }
 
 /// Returns the error for `text` if it looks like a hash, given that it is not a usable one.
-fn unusable(text: &str) -> Option<InvalidUser> {
+fn unusable_hash_error(text: &str) -> Option<InvalidUser> {
     let unquoted = text.trim_matches(['"', '\'']);
     // A leading `!` or `*` locks an account in `/etc/shadow`.
     let bare = unquoted.trim_start_matches(['!', '*']);
@@ -207,8 +208,8 @@ mod tests {
             (format!("$2a$10${BCRYPT}:a comment"), Ok(Scheme::Bcrypt)),
             (format!(" $2b$15${BCRYPT} "), Ok(Scheme::Bcrypt)),
             (APR1.into(), Ok(Scheme::Apr1)),
-            (format!("$2y$03${BCRYPT}"), Err(InvalidUser::Cost)),
-            (format!("$2y$16${BCRYPT}"), Err(InvalidUser::Cost)),
+            (format!("$2y$03${BCRYPT}"), Err(InvalidUser::InvalidCost)),
+            (format!("$2y$16${BCRYPT}"), Err(InvalidUser::InvalidCost)),
             (format!("$2y$+5${BCRYPT}"), Err(InvalidUser::Malformed)),
             (format!("$2y$10${}", &BCRYPT[1..]), Err(InvalidUser::Malformed)),
             (format!("$2y$10${}", BCRYPT.replace("uu", "uv")), Err(InvalidUser::Malformed)),

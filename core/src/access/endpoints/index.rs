@@ -38,7 +38,7 @@ impl<T> AffixMap<T> {
 #[derive(Clone, Default, Debug)]
 pub struct PatternIndex {
     /// The positions of the patterns without a wildcard.
-    single: SortedMap<String, usize>,
+    exact: SortedMap<String, usize>,
     /// The positions of the other patterns, by the text before and then after the wildcard.
     wildcards: AffixMap<AffixMap<usize>>,
     len: usize,
@@ -52,18 +52,18 @@ impl PatternIndex {
         if let Some((front, back)) = pattern.as_str().split_once('*') {
             self.wildcards.entry(front, AffixMap::default).entry(back, || position);
         } else {
-            self.single.entry(pattern.as_str().into()).or_insert(position);
+            self.exact.entry(pattern.as_str().into()).or_insert(position);
         }
     }
 
     /// Returns the position of the first pattern that matches an endpoint ID. If `text` is itself a
     /// pattern, finds the first pattern that [covers](EndpointPattern::covers) it.
-    pub fn first(&self, text: &str) -> Option<usize> {
-        self.first_wildcard(text).into_iter().chain(self.single.get(text).copied()).min()
+    pub fn first_match(&self, text: &str) -> Option<usize> {
+        self.first_wildcard_match(text).into_iter().chain(self.exact.get(text).copied()).min()
     }
 
-    /// Like [`first`](Self::first), but ignores the patterns without a wildcard.
-    pub(super) fn first_wildcard(&self, text: &str) -> Option<usize> {
+    /// Like [`first_match`](Self::first_match), but ignores the patterns without a wildcard.
+    pub(super) fn first_wildcard_match(&self, text: &str) -> Option<usize> {
         // No key contains a `*`, so a wildcard in `text` can only be matched by another wildcard.
         self.wildcards.prefixes(text).flat_map(|(backs, rest)| backs.suffixes(rest)).min().copied()
     }
@@ -85,7 +85,7 @@ mod tests {
                 list.push(next);
                 for wanted in &all {
                     let first = list.iter().position(|pattern| pattern.covers(wanted));
-                    assert_eq!(index.first(wanted.as_str()), first, "{wanted:?} in {list:?}");
+                    assert_eq!(index.first_match(wanted.as_str()), first, "{wanted:?} in {list:?}");
                 }
             }
         }

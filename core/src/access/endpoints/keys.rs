@@ -69,7 +69,7 @@ pub struct Key {
     /// The description of the flag.
     pub help: &'static str,
     /// The first version of Pico whose nodes know the key in a managed rule.
-    pub(crate) since: [u32; 3],
+    pub(crate) since_version: [u32; 3],
     field: Field,
 }
 
@@ -81,12 +81,12 @@ enum Field {
 
 /// Why a rule is invalid.
 #[derive(PartialEq, Eq, Debug, Error)]
-#[error("{key}: {why}")]
-pub struct Invalid {
+#[error("{key}: {message}")]
+pub struct InvalidRule {
     /// The key to correct.
     pub key: &'static str,
     /// The cause and the remedy.
-    pub why: String,
+    pub message: String,
 }
 
 /// All keys, other than `access` and the users.
@@ -94,56 +94,56 @@ pub const KEYS: &[Key] = &[
     Key {
         name: "networks",
         help: "Allow only these client addresses",
-        since: [0, 1, 3],
+        since_version: [0, 1, 3],
         field: Field::List(&values::NETWORKS, |keys| &mut keys.networks),
     },
     Key {
         name: "deny-networks",
         help: "Refuse these client addresses, even if networks allows them",
-        since: [0, 1, 4],
+        since_version: [0, 1, 4],
         field: Field::List(&values::NETWORKS, |keys| &mut keys.deny_networks),
     },
     Key {
         name: "methods",
         help: "Allow only these methods",
-        since: [0, 1, 3],
+        since_version: [0, 1, 3],
         field: Field::List(&values::METHODS, |keys| &mut keys.methods),
     },
     Key {
         name: "paths",
         help: "Allow only these paths, such as '/hooks/*'",
-        since: [0, 1, 3],
+        since_version: [0, 1, 3],
         field: Field::List(&values::PATHS, |keys| &mut keys.paths),
     },
     Key {
         name: "allow",
         help: "Require a login as ann@example.com, '*@example.com' or group:NAME",
-        since: [0, 1, 3],
+        since_version: [0, 1, 3],
         field: Field::List(&values::ACCOUNTS, |keys| &mut keys.allow),
     },
     Key {
         name: "public-paths",
         help: "Require no credentials for these paths",
-        since: [0, 1, 3],
+        since_version: [0, 1, 3],
         field: Field::List(&values::PATHS, |keys| &mut keys.public_paths),
     },
     Key {
         name: "cors-preflight",
         help: "Require no credentials for CORS preflight requests",
-        since: [0, 1, 3],
+        since_version: [0, 1, 3],
         field: Field::Switch(|keys| &mut keys.cors_preflight),
     },
     Key {
         name: "passthrough",
         help: "Pass TLS connections through to the service",
-        since: [0, 1, 3],
+        since_version: [0, 1, 3],
         field: Field::Switch(|keys| &mut keys.passthrough),
     },
 ];
 
 impl RuleKeys {
     /// Returns the keys of a rule that admits nobody.
-    pub(crate) fn closed() -> Self {
+    pub(crate) fn deny_all() -> Self {
         Self { access: Some(AccessMode::Basic), ..Self::default() }
     }
 
@@ -154,7 +154,7 @@ impl RuleKeys {
         endpoint: EndpointPattern,
         has_users: bool,
         requires_tokens: bool,
-    ) -> Result<Rule, Invalid> {
+    ) -> Result<Rule, InvalidRule> {
         let implied = (!self.allow.is_empty()).then_some(AccessMode::Login);
         self.access = self.access.or(has_users.then_some(AccessMode::Basic)).or(implied);
         match (self.access == Some(AccessMode::Basic), has_users) {
@@ -170,7 +170,7 @@ impl RuleKeys {
         &self,
         endpoint: EndpointPattern,
         requires_tokens: bool,
-    ) -> Result<Rule, Invalid> {
+    ) -> Result<Rule, InvalidRule> {
         let Self {
             access,
             users,
@@ -184,7 +184,7 @@ impl RuleKeys {
             passthrough,
             conflict: _,
         } = self;
-        let denied = parse_each("deny-networks", deny_networks, values::network)?;
+        let denied = parse_each("deny-networks", deny_networks, values::parse_network)?;
         let rule = Rule {
             endpoint,
             authentication: authentication(*access, users, allow)?,
@@ -192,7 +192,7 @@ impl RuleKeys {
             cors_preflight: *cors_preflight,
             methods: values::with_head(parse_each("methods", methods, values::method)?),
             paths: parse_each("paths", paths, values::path)?,
-            networks: parse_each("networks", networks, values::network)?,
+            networks: parse_each("networks", networks, values::parse_network)?,
             deny_networks: Vec::from_iter((!denied.is_empty()).then(|| NetworkSet::new(denied))),
             is_ban: self.is_ban(),
             passthrough: *passthrough,
@@ -214,7 +214,7 @@ impl RuleKeys {
     }
 
     /// Returns the rule that admits only what both rules admit, or `None` if no client remains.
-    pub(crate) fn narrow(self, other: Self) -> Option<Self> {
+    pub(crate) fn restrict_to(self, other: Self) -> Option<Self> {
         use AccessMode::{Basic, Login, Public, Token};
         let (access, users, allow) = match (self.access, other.access) {
             // A ban leaves a wider rule in effect, which can have any restriction.
@@ -225,7 +225,7 @@ impl RuleKeys {
                 (self.access, self.users.into_iter().filter(is_common).collect(), self.allow)
             }
             (Some(Login), Some(Login)) => {
-                (self.access, self.users, common(self.allow, other.allow)?)
+                (self.access, self.users, intersect_allowlists(self.allow, other.allow)?)
             }
             (Some(Public), _) | (None, Some(Token)) => (other.access, other.users, other.allow),
             (_, Some(Public)) | (None | Some(Token), None | Some(Token)) => {
@@ -243,9 +243,9 @@ impl RuleKeys {
             allow,
             public_paths: public_paths.filter(|path| other.public_paths.contains(path)).collect(),
             cors_preflight: self.cors_preflight && other.cors_preflight,
-            methods: common(self.methods, other.methods)?,
-            paths: common(self.paths, other.paths)?,
-            networks: common(self.networks, other.networks)?,
+            methods: intersect_allowlists(self.methods, other.methods)?,
+            paths: intersect_allowlists(self.paths, other.paths)?,
+            networks: intersect_allowlists(self.networks, other.networks)?,
             deny_networks: denied.into_iter().collect(),
             passthrough: self.passthrough && other.passthrough,
             conflict: true,
@@ -273,7 +273,7 @@ impl Key {
     pub fn set(&self, keys: &mut RuleKeys, text: &str) -> Result<(), String> {
         match self.field {
             Field::List(syntax, list) => list(keys).extend(syntax.read(text)?),
-            Field::Switch(switch) => *switch(keys) = values::switch(text)?,
+            Field::Switch(switch) => *switch(keys) = values::parse_bool(text)?,
         }
         Ok(())
     }
@@ -282,7 +282,7 @@ impl Key {
     /// for [`Self::warnings`], so that it does not invalidate the other items and rules.
     pub fn load(&self, keys: &mut RuleKeys, text: &str) -> Result<(), String> {
         self.set(keys, text).or_else(|why| match self.field {
-            Field::List(syntax, list) if (syntax.loads)(text) => {
+            Field::List(syntax, list) if (syntax.is_valid_stored)(text) => {
                 list(keys).push(text.into());
                 Ok(())
             }
@@ -318,8 +318,8 @@ impl Key {
     }
 
     /// Returns the error for an empty list. Ignoring the key would silently remove a restriction.
-    pub fn empty(&self) -> &'static str {
-        if self.name == "allow" { AllowList::EMPTY } else { EMPTY }
+    pub fn empty_list_error(&self) -> &'static str {
+        if self.name == "allow" { AllowList::EMPTY_MESSAGE } else { EMPTY_MESSAGE }
     }
 }
 
@@ -327,7 +327,7 @@ fn authentication(
     access: Option<AccessMode>,
     hashes: &BTreeMap<String, String>,
     allow: &[String],
-) -> Result<Authentication, Invalid> {
+) -> Result<Authentication, InvalidRule> {
     Ok(match access {
         Some(AccessMode::Login) => {
             let list = AllowList::parse(allow.iter().map(String::as_str));
@@ -351,13 +351,13 @@ fn parse_each<T>(
     key: &'static str,
     items: &[String],
     parse: fn(&str) -> Result<T, String>,
-) -> Result<Vec<T>, Invalid> {
+) -> Result<Vec<T>, InvalidRule> {
     items.iter().map(|item| parse(item).map_err(|why| invalid(key, why))).collect()
 }
 
 /// Intersects two allowlists, of which an empty one allows everything. Returns `None` if they have
 /// no item in common.
-fn common(mut one: Vec<String>, other: Vec<String>) -> Option<Vec<String>> {
+fn intersect_allowlists(mut one: Vec<String>, other: Vec<String>) -> Option<Vec<String>> {
     if one.is_empty() {
         return Some(other);
     }
@@ -365,11 +365,11 @@ fn common(mut one: Vec<String>, other: Vec<String>) -> Option<Vec<String>> {
     (!one.is_empty()).then_some(one)
 }
 
-fn invalid(key: &'static str, why: impl Into<String>) -> Invalid {
-    Invalid { key, why: why.into() }
+fn invalid(key: &'static str, why: impl Into<String>) -> InvalidRule {
+    InvalidRule { key, message: why.into() }
 }
 
-const EMPTY: &str = "expected at least one value; remove the key to use the default";
+const EMPTY_MESSAGE: &str = "expected at least one value; remove the key to use the default";
 const NO_TOKENS: &str = "the proxy port does not require tokens; set proxy.auth.keys-file or \
     proxy.auth.rules-file";
 const ENCRYPTED_CREDENTIALS: &str = "the node cannot read tokens or passwords in encrypted \

@@ -132,10 +132,10 @@ impl PasswordResult {
 
 /// The password checks of one worker or agent. `W` identifies a waiting request.
 #[derive(Debug)]
-pub(crate) struct Passwords<W> {
-    accepted: Recent,
+pub(crate) struct PasswordChecker<W> {
+    accepted: LruSet,
     /// Separate from `accepted`, so that wrong passwords cannot evict correct ones.
-    rejected: Recent,
+    rejected: LruSet,
     pending: SortedMap<Digest, Pending<W>>,
     timeouts: TimerQueue<Digest>,
     /// The usage of each rule that has pending checks.
@@ -157,20 +157,20 @@ struct Usage {
     requests: usize,
 }
 
-/// What the owner of [`Passwords`] must do with a request.
+/// What the owner of [`PasswordChecker`] must do with a request.
 #[derive(Debug)]
-pub(crate) enum Progress {
+pub(crate) enum CheckStatus {
     /// Admit or refuse the request now.
     Decided(Result<(), Reason>),
     /// Suspend the request, and send this check unless an identical one is pending.
     Waiting(Option<Box<PasswordCheck>>),
 }
 
-impl<W> Passwords<W> {
+impl<W> PasswordChecker<W> {
     pub(crate) const fn new() -> Self {
         Self {
-            accepted: Recent::new(ACCEPTED_MAX),
-            rejected: Recent::new(REJECTED_MAX),
+            accepted: LruSet::new(ACCEPTED_MAX),
+            rejected: LruSet::new(REJECTED_MAX),
             pending: SortedMap::new(),
             timeouts: TimerQueue::new(),
             usage: SortedMap::new(),
@@ -184,12 +184,12 @@ impl<W> Passwords<W> {
         now: Instant,
         mut check: Box<PasswordCheck>,
         request: W,
-    ) -> Progress {
+    ) -> CheckStatus {
         if self.accepted.touch(check.key) {
-            return Progress::Decided(Ok(()));
+            return CheckStatus::Decided(Ok(()));
         }
         if self.rejected.touch(check.key) {
-            return Progress::Decided(Err(Reason::Unauthenticated));
+            return CheckStatus::Decided(Err(Reason::Unauthenticated));
         }
         let is_new = !self.pending.contains_key(&check.key);
         let used = self.usage.get(&check.rule).copied().unwrap_or_default();
@@ -198,7 +198,7 @@ impl<W> Passwords<W> {
             && tenant.as_ref().is_none_or(|name| self.tenants.amount_of(name) < TENANT_CHECKS_MAX);
         let checks_max = if has_capacity { RULE_CHECKS_MAX } else { 1 };
         if used.requests >= RULE_REQUESTS_MAX || is_new && used.checks >= checks_max {
-            return Progress::Decided(Err(Reason::Overloaded));
+            return CheckStatus::Decided(Err(Reason::Overloaded));
         }
         let usage =
             Usage { checks: used.checks + usize::from(is_new), requests: used.requests + 1 };
@@ -210,7 +210,7 @@ impl<W> Passwords<W> {
         self.pending.entry(check.key).or_insert_with(pending).waiting.push(request);
         check.deadline = now + TIMEOUT;
         self.timeouts.schedule(check.key, Some(check.deadline));
-        Progress::Waiting(is_new.then_some(check))
+        CheckStatus::Waiting(is_new.then_some(check))
     }
 
     /// Caches a result, even a late one, and returns the requests that waited for it.
@@ -252,13 +252,13 @@ impl<W> Passwords<W> {
 
 /// A bounded set that approximates LRU eviction with two generations.
 #[derive(Debug)]
-struct Recent {
+struct LruSet {
     young: SortedSet<Digest>,
     old: SortedSet<Digest>,
     capacity: usize,
 }
 
-impl Recent {
+impl LruSet {
     const fn new(capacity: usize) -> Self {
         Self { young: SortedSet::new(), old: SortedSet::new(), capacity }
     }
@@ -307,15 +307,18 @@ mod tests {
     }
 
     /// Returns how many of the logins are made to wait.
-    fn queued(all: &mut Passwords<()>, logins: impl Iterator<Item = (usize, usize)>) -> usize {
+    fn queued(
+        all: &mut PasswordChecker<()>,
+        logins: impl Iterator<Item = (usize, usize)>,
+    ) -> usize {
         let progress =
             logins.map(|(rule, it)| all.check(Instant::ZERO, login(rule, it).into(), ()));
-        progress.filter(|progress| matches!(progress, Progress::Waiting(_))).count()
+        progress.filter(|progress| matches!(progress, CheckStatus::Waiting(_))).count()
     }
 
     #[test]
     fn rules_of_one_tenant_do_not_fill_the_queue() {
-        let mut all = Passwords::new();
+        let mut all = PasswordChecker::new();
         for number in 0..2_000 {
             let check = PasswordCheck { tenant: Some("a".into()), ..login(number % 100, number) };
             all.check(Instant::ZERO, check.into(), ());
@@ -327,7 +330,7 @@ mod tests {
 
     #[test]
     fn the_queue_is_bounded_and_always_has_room_for_another_rule() {
-        let mut all = Passwords::new();
+        let mut all = PasswordChecker::new();
         for rule in 0..CHECKS_MAX / RULE_CHECKS_MAX {
             assert_eq!(queued(&mut all, (0..70).map(|it| (rule, it))), RULE_CHECKS_MAX);
         }
@@ -339,18 +342,18 @@ mod tests {
 
     #[test]
     fn failed_logins_do_not_evict_successful_logins_from_the_cache() {
-        let mut all = Passwords::new();
+        let mut all = PasswordChecker::new();
         for password in 0..2 * REJECTED_MAX {
             all.complete(login(0, password).result(password == 0));
         }
         assert!(all.rejected.young.len() + all.rejected.old.len() <= REJECTED_MAX);
         assert!(matches!(
             all.check(Instant::ZERO, login(0, 0).into(), ()),
-            Progress::Decided(Ok(()))
+            CheckStatus::Decided(Ok(()))
         ));
         assert!(matches!(
             all.check(Instant::ZERO, login(0, 1).into(), ()),
-            Progress::Waiting(Some(_))
+            CheckStatus::Waiting(Some(_))
         ));
     }
 }

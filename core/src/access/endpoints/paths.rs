@@ -35,15 +35,15 @@ impl PathPattern {
 
     /// Returns `true` if the pattern matches `path`, which must have been normalized by
     /// [`normalize`].
-    fn fits(&self, path: &[u8]) -> bool {
+    fn matches_normalized(&self, path: &[u8]) -> bool {
         path.strip_prefix(&*self.start).is_some_and(|rest| rest.is_empty() || !self.is_exact)
     }
 }
 
 /// Returns whether a pattern matches the request's path. An invalid or ambiguous path matches none.
-pub(super) fn any_fits(patterns: &[PathPattern], head: &RequestHead) -> bool {
+pub(super) fn any_matches(patterns: &[PathPattern], head: &RequestHead) -> bool {
     let path = path_of(head).and_then(normalize);
-    path.is_some_and(|path| patterns.iter().any(|pattern| pattern.fits(&path)))
+    path.is_some_and(|path| patterns.iter().any(|pattern| pattern.matches_normalized(&path)))
 }
 
 /// Returns the path of the request target, or `None` if the target is not a path, as in `OPTIONS
@@ -67,7 +67,7 @@ pub(crate) fn path_of(head: &RequestHead) -> Option<&[u8]> {
 pub(crate) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
     let all = unescaped(path);
     let text = core::str::from_utf8(&all).ok()?;
-    if text.chars().any(char::is_control) || text.split(['/', '\\']).any(is_dots) {
+    if text.chars().any(char::is_control) || text.split(['/', '\\']).any(resembles_dot_segment) {
         return None;
     }
     let (mut normalized, mut rest) = (Vec::with_capacity(path.len()), path);
@@ -79,7 +79,7 @@ pub(crate) fn normalize(path: &[u8]) -> Option<Vec<u8>> {
         }
         let ([high, low], after) = rest.split_first_chunk()?;
         rest = after;
-        match byte_of(*high, *low)? {
+        match decode_hex_byte(*high, *low)? {
             b'/' | b'\\' | b'%' | b';' | b'?' | b'#' => {
                 normalized.extend([b'%', high.to_ascii_uppercase(), low.to_ascii_uppercase()]);
             }
@@ -95,7 +95,7 @@ pub(crate) fn unescaped(path: &[u8]) -> Vec<u8> {
     for byte in path {
         text.push(*byte);
         while let [.., b'%', high, low] = text.as_slice()
-            && let Some(byte) = byte_of(*high, *low)
+            && let Some(byte) = decode_hex_byte(*high, *low)
         {
             text.truncate(text.len().saturating_sub(3));
             text.push(byte);
@@ -105,13 +105,13 @@ pub(crate) fn unescaped(path: &[u8]) -> Vec<u8> {
 }
 
 /// Returns `true` if a service might interpret the path segment as `.` or `..`.
-pub(super) fn is_dots(segment: &str) -> bool {
+pub(super) fn resembles_dot_segment(segment: &str) -> bool {
     let name = segment.split([';', '?', '#']).next().unwrap_or_default();
     name.contains('.') && name.chars().all(|c| c == '.' || c.is_whitespace())
 }
 
 /// Decodes the two hex digits of a percent-escape.
-fn byte_of(high: u8, low: u8) -> Option<u8> {
+fn decode_hex_byte(high: u8, low: u8) -> Option<u8> {
     let digit = |b: u8| char::from(b).to_digit(16);
     u8::try_from(digit(high)? * 16 + digit(low)?).ok()
 }
@@ -122,7 +122,7 @@ mod tests {
 
     fn fits(pattern: &str, path: &str) -> bool {
         let pattern = PathPattern::parse(pattern).unwrap();
-        normalize(path.as_bytes()).is_some_and(|path| pattern.fits(&path))
+        normalize(path.as_bytes()).is_some_and(|path| pattern.matches_normalized(&path))
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Path prefixes of whole segments, which select the routes of a listener (`spec/agent.md`).
 
-use super::paths::{is_dots, normalize, unescaped};
+use super::paths::{normalize, resembles_dot_segment, unescaped};
 use crate::basics::prelude::*;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
@@ -18,9 +18,9 @@ impl PathPrefix {
     /// Parses a prefix without a trailing slash. Returns `None` if it has an empty segment, a
     /// character with a special meaning in URLs or patterns, or is ambiguous or too long.
     pub fn parse(text: &str) -> Option<Self> {
-        let is_plain = |segment: &str| !segment.is_empty() && !segment.contains(SPECIAL);
+        let is_plain = |segment: &str| !segment.is_empty() && !segment.contains(RESERVED_CHARS);
         let is_valid = text.strip_prefix('/')?.split('/').all(is_plain);
-        let text = utf8_percent_encode(text, ESCAPED).to_string();
+        let text = utf8_percent_encode(text, BROWSER_ESCAPED_CHARS).to_string();
         let normalized = normalize(text.as_bytes())?;
         (is_valid && text.len() <= PREFIX_MAX_BYTES).then_some(Self { text, normalized })
     }
@@ -75,19 +75,21 @@ impl Traversal {
 
     /// Returns `true` if a service could resolve the path to one outside its own prefix. Some
     /// decode overlong UTF-8 and `%uXXXX`, which can hide a dot or a slash.
-    pub(crate) fn may_leave(&self) -> bool {
+    pub(crate) fn may_escape_prefix(&self) -> bool {
         let is_overlong = |pair: &[u8]| {
             matches!(pair, [0xc0, b'.' | b'/' | 0xa5 | 0xae | 0xaf] | [0xc1, 0x1c | 0x9c])
                 || matches!(pair, [0xe0 | 0xf0 | 0xf8 | 0xfc, 0x80 | 0x81])
         };
-        let is_wide = |text: &[u8]| WIDE.iter().any(|it| text.eq_ignore_ascii_case(it.as_bytes()));
+        let is_wide = |text: &[u8]| {
+            IIS_UNICODE_ESCAPES.iter().any(|it| text.eq_ignore_ascii_case(it.as_bytes()))
+        };
         self.tail().next().is_some()
             || self.0.windows(2).any(is_overlong)
             || self.0.windows(6).any(is_wide)
     }
 
     /// Returns `true` if a segment of `prefix` follows a dot segment.
-    pub(crate) fn may_enter(&self, prefix: &PathPrefix) -> bool {
+    pub(crate) fn may_enter_prefix(&self, prefix: &PathPrefix) -> bool {
         let own = || prefix.normalized.split(|byte| *byte == b'/').skip(1);
         self.tail().any(|segment| own().any(|own| own == segment))
     }
@@ -98,7 +100,7 @@ impl Traversal {
         let is_dot_segment = |text: &str| {
             // A service may drop control characters and invalid UTF-8.
             let rest = text.replace(|c: char| c.is_control() || c == '\u{fffd}', "");
-            is_dots(text) || is_dots(&rest) && rest.contains("..")
+            resembles_dot_segment(text) || resembles_dot_segment(&rest) && rest.contains("..")
         };
         let tail = segments.skip_while(move |segment| {
             // A service may also truncate the segment at a NUL.
@@ -110,11 +112,12 @@ impl Traversal {
 }
 
 /// The `%uXXXX` escapes that IIS decodes to a percent sign, a dot or a separator.
-const WIDE: [&str; 8] =
+const IIS_UNICODE_ESCAPES: [&str; 8] =
     ["%u0025", "%u002e", "%u002f", "%u005c", "%u2215", "%u2216", "%uff0e", "%uff0f"];
 /// The characters that would end a path, or that suggest a pattern.
-const SPECIAL: [char; 7] = ['*', '?', '#', ';', '\\', '{', '}'];
+const RESERVED_CHARS: [char; 7] = ['*', '?', '#', ';', '\\', '{', '}'];
 /// The ASCII characters that browsers escape in a path.
-const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
+const BROWSER_ESCAPED_CHARS: &AsciiSet =
+    &CONTROLS.add(b' ').add(b'"').add(b'<').add(b'>').add(b'`');
 /// The maximum length of a prefix, which a response can repeat in many headers.
 const PREFIX_MAX_BYTES: usize = 256;

@@ -63,7 +63,7 @@ pub enum Authentication {
 
 /// The reason for rejecting a request, and an optional response header such as `Allow` or
 /// `WWW-Authenticate`.
-pub(crate) type Refused = (Reason, Option<(&'static str, String)>);
+pub(crate) type RuleRejection = (Reason, Option<(&'static str, String)>);
 
 impl Rule {
     /// Creates a rule whose only restriction is `authentication`.
@@ -83,7 +83,7 @@ impl Rule {
     }
 
     /// Checks the client's address, which is `None` if it is unknown.
-    pub(crate) fn check_client(&self, client: Option<IpAddr>) -> Result<(), Refused> {
+    pub(crate) fn check_client(&self, client: Option<IpAddr>) -> Result<(), RuleRejection> {
         let contains = |network: &IpNet| client.is_some_and(|client| network.contains(&client));
         let is_allowed = self.networks.is_empty() || self.networks.iter().any(contains);
         let denies = |set: &NetworkSet| client.is_none_or(|client| set.contains(client));
@@ -99,8 +99,8 @@ impl Rule {
         &self,
         head: &RequestHead,
         method: Option<&Method>,
-    ) -> Result<(), Refused> {
-        if !self.paths.is_empty() && !paths::any_fits(&self.paths, head) {
+    ) -> Result<(), RuleRejection> {
+        if !self.paths.is_empty() && !paths::any_matches(&self.paths, head) {
             return Err((Reason::NotFound, None));
         }
         if !self.methods.is_empty() && method.is_some_and(|it| !self.methods.contains(it)) {
@@ -117,7 +117,7 @@ impl Rule {
 
     /// Returns whether the path of a request needs no credentials.
     pub(crate) fn has_public_path(&self, head: &RequestHead) -> bool {
-        !self.public_paths.is_empty() && paths::any_fits(&self.public_paths, head)
+        !self.public_paths.is_empty() && paths::any_matches(&self.public_paths, head)
     }
 
     /// Removes an `Authorization` header that can hold one of the rule's passwords. Browsers also
@@ -127,7 +127,7 @@ impl Rule {
             && let Some(text) = basic_credentials(fields, "authorization")
             && match look_up(users, &text, &self.endpoint) {
                 Lookup::Accepted => true,
-                Lookup::Check(check) => check.is_own,
+                Lookup::NeedsHashCheck(check) => check.is_own,
                 Lookup::Rejected => false,
             }
         {
@@ -181,12 +181,12 @@ impl Authentication {
 
 /// Removes the headers with which a request could select another method or path at the service
 /// than the rule has checked.
-pub(crate) fn strip_overrides(fields: &mut Fields) {
+pub(crate) fn strip_override_headers(fields: &mut Fields) {
     fields.retain(|name, _| !is_override_header(name));
 }
 
 /// Returns the HTTP Basic authentication challenge for `endpoint`.
-pub(crate) fn basic_challenge(endpoint: &str) -> Refused {
+pub(crate) fn basic_challenge(endpoint: &str) -> RuleRejection {
     let wanted = format!("Basic realm=\"{endpoint}\", charset=\"UTF-8\"");
     (Reason::Unauthenticated, Some(("www-authenticate", wanted)))
 }

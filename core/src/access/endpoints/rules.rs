@@ -45,7 +45,8 @@ impl Rules {
 
     /// Iterates over the rules that only deny networks, and that match `endpoint`.
     pub(crate) fn bans(&self, endpoint: &EndpointId) -> impl Iterator<Item = &Rule> {
-        let managed = managed_for(&self.managed, endpoint.as_str()).filter(|rule| rule.is_ban);
+        let managed =
+            managed_rules_for(&self.managed, endpoint.as_str()).filter(|rule| rule.is_ban);
         self.bans.iter().filter(|ban| ban.endpoint.fits(endpoint)).chain(managed)
     }
 
@@ -63,13 +64,14 @@ impl Rules {
     /// Returns the rule that applies to `endpoint`.
     #[doc(hidden)]
     pub fn of(&self, endpoint: &EndpointId) -> Option<&Rule> {
-        self.in_file(endpoint.as_str())
-            .or_else(|| managed_for(&self.managed, endpoint.as_str()).find(|rule| !rule.is_ban))
+        self.find_file_rule(endpoint.as_str()).or_else(|| {
+            managed_rules_for(&self.managed, endpoint.as_str()).find(|rule| !rule.is_ban)
+        })
     }
 
     /// Returns the file's first rule that matches all endpoints that an ID or pattern matches.
-    pub(crate) fn in_file(&self, pattern: &str) -> Option<&Rule> {
-        self.file.get(self.index.first(pattern)?)
+    pub(crate) fn find_file_rule(&self, pattern: &str) -> Option<&Rule> {
+        self.file.get(self.index.first_match(pattern)?)
     }
 
     /// Describes the endpoints that `rule` leaves more open than its author may expect.
@@ -84,7 +86,7 @@ impl Rules {
             return (is_open && (rule.is_ban || rule.restrictions().next().is_some()))
                 .then_some(why);
         }
-        let in_file = self.index.first_wildcard(name).and_then(|at| self.file.get(at));
+        let in_file = self.index.first_wildcard_match(name).and_then(|at| self.file.get(at));
         let wider = in_file.or_else(|| self.managed.get(&[name.split_once('-')?.0, "-*"].concat()));
         let wider = wider.filter(|it| rule.endpoint.is_single() && !rule.is_ban && !it.is_ban)?;
         let denies = |it: &IpNet| {
@@ -137,7 +139,7 @@ impl Rules {
     }
 
     /// Returns whether the rule of `endpoint` enables TLS passthrough.
-    pub(crate) fn passes_through(&self, endpoint: &EndpointId) -> bool {
+    pub(crate) fn is_passthrough(&self, endpoint: &EndpointId) -> bool {
         self.has_passthrough && self.of(endpoint).is_some_and(|rule| rule.passthrough)
     }
 
@@ -145,7 +147,7 @@ impl Rules {
     #[doc(hidden)]
     pub fn select_passthrough(&self, public: Option<&PublicUrl>, name: &str) -> Option<EndpointId> {
         let endpoint = endpoint_by_name(&self.hosts, public, name.as_bytes()).ok();
-        endpoint.filter(|endpoint| endpoint.is_public() && self.passes_through(endpoint))
+        endpoint.filter(|endpoint| endpoint.is_public() && self.is_passthrough(endpoint))
     }
 
     /// Iterates over the file's custom domains without a wildcard, and their endpoints.
@@ -156,7 +158,7 @@ impl Rules {
 }
 
 /// Iterates over the managed rules for an endpoint ID: its own, and the one for `NAME-*`.
-pub(crate) fn managed_for<'a>(
+pub(crate) fn managed_rules_for<'a>(
     rules: &'a SharedMap<Rule>,
     endpoint: &str,
 ) -> impl Iterator<Item = &'a Rule> + use<'a> {

@@ -35,7 +35,7 @@ pub enum Lookup {
     /// The credentials are invalid.
     Rejected,
     /// The result depends on a password hash, which is too slow to compute on a worker.
-    Check(Box<PasswordCheck>),
+    NeedsHashCheck(Box<PasswordCheck>),
 }
 
 impl Users {
@@ -49,7 +49,7 @@ impl Users {
     }
 
     /// Returns `true` if both values share the same allocation, not merely equal contents.
-    pub(crate) fn is(&self, other: &Self) -> bool {
+    pub(crate) fn ptr_eq(&self, other: &Self) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
@@ -77,7 +77,7 @@ impl Users {
 
 /// Returns `true` if one list is a clone of the other, and does not merely have equal contents.
 pub fn is_same_list(one: &Users, other: &Users) -> bool {
-    one.is(other)
+    one.ptr_eq(other)
 }
 
 /// Looks up `user:password` credentials that were presented under the rule for `rule`.
@@ -100,7 +100,7 @@ pub fn look_up(users: &Users, credentials: &[u8], rule: &EndpointPattern) -> Loo
     match hashed.range(user..).next().or_else(|| hashed.first_key_value()) {
         Some((owner, hash)) => {
             let check = PasswordCheck::new(rule, name, password, hash, *owner == user);
-            Lookup::Check(Box::new(check))
+            Lookup::NeedsHashCheck(Box::new(check))
         }
         None => Lookup::Rejected,
     }
@@ -215,7 +215,8 @@ mod tests {
         assert_eq!(add_user(&mut users, &HASHED.replace("H6", "h6")), Err(InvalidUser::SecondHash));
         assert!(matches!(look_up(&users, "bob:plain"), Lookup::Accepted));
         for name in ["ann", "bob", "cid", "dan", "eve", ""] {
-            let Lookup::Check(check) = look_up(&users, &[name, ":password"].concat()) else {
+            let Lookup::NeedsHashCheck(check) = look_up(&users, &[name, ":password"].concat())
+            else {
                 panic!("{name} was answered without a hash");
             };
             assert_eq!(check.result(true).is_accepted(), name == "ann");

@@ -1,7 +1,7 @@
 //! Parses the values of access rules, for files, flags and the management API alike.
 
 use super::PathPattern;
-use super::pasted::{QUOTES, clean};
+use super::sanitize::{QUOTES, clean};
 use crate::access::login::AllowList;
 use crate::basics::prelude::*;
 use http::Method;
@@ -14,27 +14,29 @@ pub(super) struct Syntax {
     /// Returns whether a word after a separator starts a new item, given the item before it.
     starts_item: fn(&str, &str) -> bool,
     /// Checks a new item, and returns the form in which it is stored.
-    correct: fn(&str) -> Result<String, String>,
+    normalize: fn(&str) -> Result<String, String>,
     /// Returns whether a stored item is valid, although it may match nothing.
-    pub(super) loads: fn(&str) -> bool,
+    pub(super) is_valid_stored: fn(&str) -> bool,
     /// Returns a warning about an item that can be right, but is probably a mistake.
-    doubt: fn(&str) -> Option<&'static str>,
+    lint: fn(&str) -> Option<&'static str>,
 }
 
 pub(super) const NETWORKS: Syntax = Syntax {
     placeholder: "CIDR,...",
     // A netmask must be refused together with its address.
     starts_item: |_, word| !word.starts_with("255."),
-    correct: |text| network(text.trim_end_matches('.')).map(|_| text.trim_end_matches('.').into()),
-    loads: |text| network(text).is_ok(),
-    doubt: |_| None,
+    normalize: |text| {
+        parse_network(text.trim_end_matches('.')).map(|_| text.trim_end_matches('.').into())
+    },
+    is_valid_stored: |text| parse_network(text).is_ok(),
+    lint: |_| None,
 };
 pub(super) const METHODS: Syntax = Syntax {
     placeholder: "METHOD,...",
     starts_item: |_, _| true,
-    correct: new_method,
-    loads: |text| method(text).is_ok(),
-    doubt: |text| {
+    normalize: normalize_method,
+    is_valid_stored: |text| method(text).is_ok(),
+    lint: |text| {
         let is_known = KNOWN_METHODS.split(' ').any(|known| known.eq_ignore_ascii_case(text));
         (!is_known).then_some("is not a common HTTP method; check its spelling")
     },
@@ -42,17 +44,17 @@ pub(super) const METHODS: Syntax = Syntax {
 pub(super) const PATHS: Syntax = Syntax {
     placeholder: "PATH,...",
     starts_item: |_, word| word.starts_with('/'),
-    correct: |text| path(text).and(literal_path(text)).map(|()| text.into()),
-    loads: |text| path(text).is_ok(),
-    doubt: |_| None,
+    normalize: |text| path(text).and(check_literal_path(text)).map(|()| text.into()),
+    is_valid_stored: |text| path(text).is_ok(),
+    lint: |_| None,
 };
 pub(super) const ACCOUNTS: Syntax = Syntax {
     placeholder: "WHO,...",
     starts_item: starts_account,
-    correct: new_account,
-    loads: |text| AllowList::parse([text]).is_ok(),
+    normalize: normalize_account,
+    is_valid_stored: |text| AllowList::parse([text]).is_ok(),
     // The commas of an LDAP name separate attributes, as in `cn=a,ou=b`.
-    doubt: |text| {
+    lint: |text| {
         (text.contains([',', ';']) && !text.contains('='))
             .then_some("is read as one name; for several, repeat the prefix: group:a,group:b")
     },
@@ -72,12 +74,12 @@ impl Syntax {
         }
         // An empty text must be an error, because an empty list restricts nothing.
         items.resize(items.len().max(1), String::new());
-        items.iter().map(|it| (self.correct)(&clean(it.trim_end_matches(is_separator)))).collect()
+        items.iter().map(|it| (self.normalize)(&clean(it.trim_end_matches(is_separator)))).collect()
     }
 
     /// Returns why a stored item probably does not match what its author meant.
     pub(super) fn warning(&self, item: &str) -> Option<String> {
-        self.read(item).err().or_else(|| Some(format!("{item:?} {}", (self.doubt)(item)?)))
+        self.read(item).err().or_else(|| Some(format!("{item:?} {}", (self.lint)(item)?)))
     }
 }
 
@@ -101,7 +103,7 @@ fn is_named(account: &str) -> bool {
 }
 
 /// Corrects `Ann <ann@example.com>`, `mailto:`, `@example.com` and a final period.
-fn new_account(text: &str) -> Result<String, String> {
+fn normalize_account(text: &str) -> Result<String, String> {
     if let Some((kind, name)) = text.split_once(':').filter(|_| is_named(text)) {
         let entry = format!("{kind}:{}", clean(name));
         return AllowList::parse([entry.as_str()]).map(|_| entry);
@@ -119,13 +121,13 @@ fn new_account(text: &str) -> Result<String, String> {
         || name.starts_with(['\'', '^'])
         || name.contains(|c| c != '\'' && QUOTES.contains(&c) || "()[]\\".contains(c))
     {
-        Err(AllowList::expected(text))
+        Err(AllowList::invalid_entry_error(text))
     } else {
         AllowList::parse([entry.as_str()]).map(|_| entry)
     }
 }
 
-fn new_method(text: &str) -> Result<String, String> {
+fn normalize_method(text: &str) -> Result<String, String> {
     let name = text.to_ascii_uppercase();
     if ["*", "ALL", "ANY"].contains(&name.as_str()) {
         return Err(format!("{text:?} is not a method; to allow all methods, remove the key"));
@@ -135,7 +137,7 @@ fn new_method(text: &str) -> Result<String, String> {
 }
 
 /// Refuses a path that is written as a regular expression, a template, a URL or a list.
-pub fn literal_path(text: &str) -> Result<(), String> {
+pub fn check_literal_path(text: &str) -> Result<(), String> {
     let is_syntax = |c| "^|,{}[]<>\\".contains(c) || c != '\'' && QUOTES.contains(&c);
     let has_syntax = text.contains(is_syntax) || text.ends_with(['$', '\'']);
     if has_syntax || ["/:", "//", "/.+"].iter().any(|part| text.contains(part)) {
@@ -152,7 +154,7 @@ const KNOWN_METHODS: &str = "GET HEAD POST PUT PATCH DELETE OPTIONS CONNECT TRAC
     PROPFIND PROPPATCH MKCOL COPY MOVE LOCK UNLOCK REPORT SEARCH ACL MKCALENDAR";
 
 /// Parses a boolean: `true`, `yes`, `on` or `1`, and their opposites, in any case.
-pub fn switch(text: &str) -> Result<bool, String> {
+pub fn parse_bool(text: &str) -> Result<bool, String> {
     match text.to_ascii_lowercase().as_str() {
         "true" | "yes" | "on" | "1" => Ok(true),
         "false" | "no" | "off" | "0" => Ok(false),
@@ -186,7 +188,7 @@ pub(super) fn path(text: &str) -> Result<PathPattern, String> {
 }
 
 /// Parses a network in CIDR notation, or a single address.
-pub fn network(text: &str) -> Result<IpNet, String> {
+pub fn parse_network(text: &str) -> Result<IpNet, String> {
     let whole = |address: IpAddr| IpNet::from(address);
     let found = text.parse().or_else(|_| text.parse().map(whole)).map_err(|_| {
         format!("expected a network like 10.0.0.0/8, fd00::/8 or an address, not {text:?}")
@@ -238,7 +240,7 @@ mod tests {
             for item in *items {
                 // `pico rule set` reads a value, and the node reads the result again.
                 assert_eq!(syntax.read(item).unwrap(), [*item]);
-                assert!((syntax.loads)(item) && syntax.warning(item).is_none(), "{item}");
+                assert!((syntax.is_valid_stored)(item) && syntax.warning(item).is_none(), "{item}");
             }
         }
     }

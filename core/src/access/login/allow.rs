@@ -20,7 +20,7 @@ impl AllowList {
         let mut list = Self::default();
         entries.into_iter().try_for_each(|entry| list.add(entry))?;
         if list == Self::default() {
-            return Err(Self::EMPTY.into());
+            return Err(Self::EMPTY_MESSAGE.into());
         }
         Ok(list)
     }
@@ -42,7 +42,7 @@ impl AllowList {
                 (&mut self.domains, domain.to_ascii_lowercase())
             }
             (None, Some(_)) if is_literal(entry) => (&mut self.emails, entry.to_ascii_lowercase()),
-            _ => return Err(Self::expected(entry)),
+            _ => return Err(Self::invalid_entry_error(entry)),
         };
         set.insert(value);
         Ok(())
@@ -83,7 +83,7 @@ impl AllowList {
     }
 
     /// Returns the error for an entry of an unknown form.
-    pub(crate) fn expected(entry: &str) -> String {
+    pub(crate) fn invalid_entry_error(entry: &str) -> String {
         format!(
             "expected an address such as ann@example.com, a domain such as *@example.com, \
              group:NAME or user:ID, not {entry:?}"
@@ -106,8 +106,8 @@ impl AllowList {
     }
 
     /// The error for a list that is empty or missing.
-    pub const EMPTY: &str = "expected at least one entry, such as *@example.com or group:support; \
-        without a list, every account of the provider could log in";
+    pub const EMPTY_MESSAGE: &str = "expected at least one entry, such as *@example.com or \
+        group:support; without a list, every account of the provider could log in";
 }
 
 fn contains_any_case(names: &SortedSet<String>, name: &str) -> bool {

@@ -14,7 +14,7 @@ pub(crate) fn encode<'a>(parameters: impl IntoIterator<Item = (&'a str, &'a str)
 }
 
 /// Iterates over the values of a parameter. A value that is not UTF-8 is skipped.
-pub(crate) fn all(query: &[u8], name: &str) -> impl Iterator<Item = String> {
+pub(crate) fn all_values(query: &[u8], name: &str) -> impl Iterator<Item = String> {
     query.split(|byte| *byte == b'&').filter_map(move |pair| {
         let value = pair.strip_prefix(name.as_bytes())?.strip_prefix(b"=")?;
         Some(percent_decode(value).decode_utf8().ok()?.into_owned())
@@ -22,8 +22,8 @@ pub(crate) fn all(query: &[u8], name: &str) -> impl Iterator<Item = String> {
 }
 
 /// Returns the value of a parameter, or `None` if it is missing or repeated.
-pub(crate) fn only(query: &[u8], name: &str) -> Option<String> {
-    let mut values = all(query, name);
+pub(crate) fn single_value(query: &[u8], name: &str) -> Option<String> {
+    let mut values = all_values(query, name);
     values.next().filter(|_| values.next().is_none())
 }
 

@@ -7,13 +7,13 @@ use crate::protocols::http1::rules::{self, IDENTITY_HEADER};
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
 /// Announces in the response to a tunnel's handshake that the node supports login.
-pub(crate) fn announce(fields: &mut Fields) {
-    fields.push(LOGIN.as_bytes(), b"1");
+pub(crate) fn announce_support(fields: &mut Fields) {
+    fields.push(LOGIN_HEADER.as_bytes(), b"1");
 }
 
 /// Returns whether the response to a tunnel's handshake announces login.
 pub(crate) fn is_announced(fields: &Fields) -> bool {
-    fields.get(LOGIN) == Some(b"1")
+    fields.get(LOGIN_HEADER) == Some(b"1")
 }
 
 /// Adds a verified identity to a request for an agent.
@@ -33,32 +33,37 @@ pub(crate) fn write_identity(fields: &mut Fields, user: &Identity) {
 pub(crate) fn read_identity(fields: &Fields) -> Option<Identity> {
     let value = fields.single_value(IDENTITY_HEADER)?;
     Some(Identity {
-        subject: query::only(value, "sub").filter(|subject| !subject.is_empty())?,
-        email: query::only(value, "email"),
-        groups: query::all(value, "group").collect(),
-        are_groups_omitted: query::only(value, "omitted").is_some(),
-        are_groups_truncated: query::only(value, "partial").is_some(),
-        other_emails: query::all(value, "other-email").collect(),
-        github_login: query::only(value, "github"),
+        subject: query::single_value(value, "sub").filter(|subject| !subject.is_empty())?,
+        email: query::single_value(value, "email"),
+        groups: query::all_values(value, "group").collect(),
+        are_groups_omitted: query::single_value(value, "omitted").is_some(),
+        are_groups_truncated: query::single_value(value, "partial").is_some(),
+        other_emails: query::all_values(value, "other-email").collect(),
+        github_login: query::single_value(value, "github"),
         ..Identity::default()
     })
 }
 
 /// Marks an agent's 401 or 403 as one that a login can resolve. `groups` are the groups that the
 /// agent admits, which the node then prefers if a cookie has no room for all groups of a user.
-pub(crate) fn mark<'a>(fields: &mut Fields, groups: impl Iterator<Item = &'a str>) {
+pub(crate) fn mark_login_required<'a>(fields: &mut Fields, groups: impl Iterator<Item = &'a str>) {
     let groups = groups.take(GROUPS_MAX).map(|group| ("group", group));
-    fields.push(LOGIN.as_bytes(), query::encode([("v", "1")].into_iter().chain(groups)).as_bytes());
+    fields.push(
+        LOGIN_HEADER.as_bytes(),
+        query::encode([("v", "1")].into_iter().chain(groups)).as_bytes(),
+    );
 }
 
-/// Returns the groups in the [`mark`] of a response, or `None` if the response has no mark.
-pub(crate) fn read_mark(fields: &Fields) -> Option<Vec<String>> {
-    Some(query::all(fields.get(LOGIN)?, "group").take(GROUPS_MAX).collect())
+/// Returns the groups in the [`mark_login_required`] of a response, or `None` if the response has
+/// no mark.
+pub(crate) fn read_login_required(fields: &Fields) -> Option<Vec<String>> {
+    Some(query::all_values(fields.get(LOGIN_HEADER)?, "group").take(GROUPS_MAX).collect())
 }
 
 /// Replaces the headers that name the user to a service, in all their spellings.
 pub(crate) fn set_forwarded(fields: &mut Fields, user: Option<&Identity>) {
-    fields.retain(|name, _| !FORWARDED.iter().any(|known| rules::normalizes_to(name, known)));
+    fields
+        .retain(|name, _| !FORWARDED_HEADERS.iter().any(|known| rules::normalizes_to(name, known)));
     let Some(user) = user else { return };
     fields.push(b"X-Forwarded-User", escape(&user.subject).as_bytes());
     if let Some(email) = &user.email {
@@ -83,11 +88,11 @@ fn escape(text: &str) -> String {
 }
 
 /// The header of the announcement and of the mark.
-const LOGIN: &str = "x-pico-login";
+const LOGIN_HEADER: &str = "x-pico-login";
 /// The maximum number of groups in a mark.
 pub(crate) const GROUPS_MAX: usize = 64;
 /// The last two are not set by Pico, but services behind other login proxies trust them too.
-const FORWARDED: [&[u8]; 6] = [
+const FORWARDED_HEADERS: [&[u8]; 6] = [
     b"x-forwarded-user",
     b"x-forwarded-email",
     b"x-forwarded-groups",

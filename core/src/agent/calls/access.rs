@@ -2,10 +2,10 @@
 
 use super::link::{self, Presented};
 use crate::access::endpoints::passwords::PasswordCheck;
-use crate::access::endpoints::rule::strip_overrides;
+use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::{
-    Authentication, Lookup, PathPattern, Refused, Rule, Users, basic_challenge, basic_credentials,
-    look_up,
+    Authentication, Lookup, PathPattern, Rule, RuleRejection, Users, basic_challenge,
+    basic_credentials, look_up,
 };
 use crate::access::login::{AllowList, Identity, cookie, wire};
 use crate::basics::prelude::*;
@@ -13,8 +13,8 @@ use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
 use crate::protocols::head::{Fields, RequestHead, ResponseHead, address, text};
 use crate::protocols::http1::rules;
-use crate::proxy::answer;
-use crate::proxy::answer::Reply;
+use crate::proxy::local_response;
+use crate::proxy::local_response::Reply;
 use http::Method;
 
 /// How a request has passed the access checks.
@@ -39,13 +39,13 @@ pub(super) enum Visitor {
 
 /// Why a request does not reach the service.
 pub(super) enum Denial {
-    Rule(Refused),
+    Rule(RuleRejection),
     /// The agent sends this response, which is an error if it has a reason.
     Reply(Box<Reply>, Option<Reason>),
 }
 
-impl From<Refused> for Denial {
-    fn from(refused: Refused) -> Self {
+impl From<RuleRejection> for Denial {
+    fn from(refused: RuleRejection) -> Self {
         Self::Rule(refused)
     }
 }
@@ -73,7 +73,7 @@ pub(super) fn admit(
     }
     rule.check_request(head, Some(&head.method))?;
     if rule.needs_http() || is_public {
-        strip_overrides(&mut head.fields);
+        strip_override_headers(&mut head.fields);
     }
     let (password, visitor) = match &rule.authentication {
         Authentication::Token | Authentication::Public => (None, None),
@@ -115,7 +115,7 @@ fn check_password(
     rule: &Rule,
     users: &Users,
     head: &mut RequestHead,
-) -> Result<Option<Box<PasswordCheck>>, Refused> {
+) -> Result<Option<Box<PasswordCheck>>, RuleRejection> {
     let [own, usual] = [rules::PICO_AUTHORIZATION_HEADER, AUTHORIZATION]
         .map(|name| basic_credentials(&head.fields, name));
     let find = |text: &Vec<u8>| look_up(users, text, &rule.endpoint);
@@ -127,14 +127,14 @@ fn check_password(
     }
     match found.or_else(|| usual.as_ref().map(find)) {
         Some(Lookup::Accepted) => Ok(None),
-        Some(Lookup::Check(check)) => Ok(Some(check)),
+        Some(Lookup::NeedsHashCheck(check)) => Ok(Some(check)),
         Some(Lookup::Rejected) | None => Err(basic_challenge(rule.endpoint.as_str())),
     }
 }
 
 /// Checks a CORS preflight against the rule as if it were the request that it announces, and
 /// removes all headers with which it could act as another request or as a user.
-fn admit_preflight(rule: &Rule, head: &mut RequestHead) -> Result<(), Refused> {
+fn admit_preflight(rule: &Rule, head: &mut RequestHead) -> Result<(), RuleRejection> {
     let method = head.fields.single_value("access-control-request-method");
     let method = method.and_then(|name| Method::from_bytes(name).ok());
     rule.check_request(head, Some(&method.ok_or((Reason::BadRequest, None))?))?;
@@ -163,9 +163,9 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
         None => (Reason::Unauthenticated, "this endpoint requires a login in a browser"),
     };
     let request_id = head.fields.get("x-request-id").map(text).unwrap_or_default();
-    let mut reply = answer::error_with_message(reason, &message, &request_id);
+    let mut reply = local_response::error_with_message(reason, &message, &request_id);
     reply.0.fields.push(rules::ERROR_HEADER.as_bytes(), reason.codes().code.as_bytes());
-    wire::mark(&mut reply.0.fields, allow.groups());
+    wire::mark_login_required(&mut reply.0.fields, allow.groups());
     Err(Denial::Reply(Box::new(reply), Some(reason)))
 }
 
@@ -186,14 +186,14 @@ fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
 /// Creates the error response to a denied request.
 pub(super) fn refusal(
     request: Option<&RequestHead>,
-    (reason, hint): Refused,
+    (reason, hint): RuleRejection,
 ) -> (ResponseHead, BytesMut) {
     let request_id = request.and_then(|head| head.fields.get("x-request-id")).map(text);
     let request_id = request_id.unwrap_or_default();
     let (mut head, bytes) = if reason == Reason::Unauthenticated {
-        answer::error_with_message(reason, &answer::PASSWORD_REQUIRED, &request_id)
+        local_response::error_with_message(reason, &local_response::PASSWORD_REQUIRED, &request_id)
     } else {
-        answer::error_response(reason, &request_id)
+        local_response::error_response(reason, &request_id)
     };
     if let Some((name, value)) = hint {
         head.fields.set(name.as_bytes(), value.as_bytes());

@@ -3,8 +3,8 @@
 use super::access::{Admitted, Denial};
 use super::callers::{Callers, STOP_SENDING};
 use super::{Call, CallId, Examiner, PrefixRewrite, Request, access, capture_start, heads, link};
-use crate::access::endpoints::passwords::{PasswordCheck, Progress};
-use crate::access::endpoints::{Refused, basic_challenge};
+use crate::access::endpoints::passwords::{CheckStatus, PasswordCheck};
+use crate::access::endpoints::{RuleRejection, basic_challenge};
 use crate::access::login::wire;
 use crate::agent::capture::Direction;
 use crate::agent::in_process::client_address;
@@ -24,8 +24,8 @@ use crate::protocols::http1::{framing, rules};
 use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tcp;
 use crate::protocols::tcp::call::TransportProtocol;
-use crate::proxy::answer::Reply;
-use crate::proxy::call::{self, Record, Response};
+use crate::proxy::call::{self, Record, ResponseProgress};
+use crate::proxy::local_response::Reply;
 use http::Method;
 
 impl Callers<'_> {
@@ -103,7 +103,7 @@ impl Callers<'_> {
             is_resumable: false,
             retry_until: self.io.now() + backend.retry_for,
             moved: 0,
-            response: Response::None,
+            response: ResponseProgress::None,
             is_open_ended: false,
             examiner,
             continued: false,
@@ -149,14 +149,14 @@ impl Callers<'_> {
     /// Decides a call from the cache of passwords, or makes it wait for a hash.
     fn check_password(&mut self, id: CallId, check: Box<PasswordCheck>) -> Option<CallId> {
         match self.calls.passwords.check(self.io.now(), check, id) {
-            Progress::Decided(decision) => return self.password_decided(id, decision),
-            Progress::Waiting(Some(check)) => {
+            CheckStatus::Decided(decision) => return self.password_decided(id, decision),
+            CheckStatus::Waiting(Some(check)) => {
                 self.io.timers.schedule(Timer::Passwords, Some(check.deadline));
                 let message = Message::CheckPassword(check);
                 self.io
                     .push(Action::Letter { to: Recipient::Passwords.address(), letter: message });
             }
-            Progress::Waiting(None) => {}
+            CheckStatus::Waiting(None) => {}
         }
         None
     }
@@ -191,7 +191,7 @@ impl Callers<'_> {
     }
 
     /// Responds to a denied call with an error, without contacting the service.
-    fn deny(&mut self, id: CallId, (reason, hint): Refused) {
+    fn deny(&mut self, id: CallId, (reason, hint): RuleRejection) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let reply = access::refusal(call.request.head(), (reason, hint));
         self.answer(id, reply, Some(reason));

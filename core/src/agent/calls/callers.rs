@@ -12,7 +12,7 @@ use crate::protocols::resume::ResumeReason;
 use crate::protocols::resume::handshake::{Secret, Ticket};
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tunnel;
-use crate::proxy::call::{Record, Response};
+use crate::proxy::call::{Record, ResponseProgress};
 
 /// The interface through which service connections answer calls. It hides the tunnels.
 ///
@@ -56,7 +56,7 @@ impl<'a> Callers<'a> {
 
     /// Finishes a call whose response is complete, without waiting for the rest of the request.
     pub(crate) fn stop_request(&mut self, id: CallId) {
-        if self.calls.get_mut(id).is_some_and(|call| call.response == Response::Ended) {
+        if self.calls.get_mut(id).is_some_and(|call| call.response == ResponseProgress::Ended) {
             self.release_end(id);
             self.send(id, STOP_SENDING);
             self.finish(id, None);
@@ -77,7 +77,7 @@ impl<'a> Callers<'a> {
         }
         let tunnel = call.tunnel.and_then(|conn| self.uplinks.tunnel(conn));
         let is_open = tunnel.is_some_and(tunnel::Machine::is_open);
-        let is_waiting = call.request.is_complete() && call.response < Response::Ended;
+        let is_waiting = call.request.is_complete() && call.response < ResponseProgress::Ended;
         let abandoned = reason == Reason::Closed && is_open && is_waiting;
         let reason = if abandoned { Reason::Canceled } else { reason };
         detach(self, call.route, reason);

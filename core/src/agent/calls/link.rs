@@ -7,8 +7,8 @@ use crate::basics::reason::Reason;
 use crate::basics::unix_time::UnixTime;
 use crate::protocols::head::{Fields, RequestHead, text};
 use crate::protocols::http1::rules;
-use crate::proxy::answer;
 use crate::proxy::error_page::{ErrorPage, is_cross_site_frame, is_navigation};
+use crate::proxy::local_response;
 use http::Method;
 
 /// What a request has presented, in place of the secrets themselves.
@@ -145,7 +145,7 @@ fn redirect(link: &PrivateLink, request: &Fields, seconds: u64) -> Denial {
     let value = link.cookie();
     let cookie =
         format!("{name}={value}; Max-Age={seconds}; Path=/; HttpOnly; SameSite=Lax{secure}");
-    let mut reply = answer::plain(303, "");
+    let mut reply = local_response::plain_text(303, "");
     reply.0.fields.push(b"location", b"/");
     reply.0.fields.push(b"set-cookie", cookie.as_bytes());
     finish(reply, None)
@@ -158,16 +158,16 @@ fn refusal(request: &Fields, Problem { title, page, error }: Problem) -> Denial 
     let reply = if is_navigation(request) {
         let codes = Reason::Forbidden.codes();
         let html = ErrorPage::default().render([&codes.status, &codes.code, &title, &page, &id]);
-        let mut reply = answer::plain(codes.status, &html);
+        let mut reply = local_response::plain_text(codes.status, &html);
         reply.0.fields.set(b"content-type", b"text/html; charset=utf-8");
         reply
     } else {
-        answer::error_with_message(Reason::Forbidden, &error, &id)
+        local_response::error_with_message(Reason::Forbidden, &error, &id)
     };
     finish(reply, Some(Reason::Forbidden))
 }
 
-fn finish(mut reply: answer::Reply, reason: Option<Reason>) -> Denial {
+fn finish(mut reply: local_response::Reply, reason: Option<Reason>) -> Denial {
     reply.0.fields.push(b"cache-control", b"no-store");
     reply.0.fields.push(b"referrer-policy", b"no-referrer");
     Denial::Reply(Box::new(reply), reason)

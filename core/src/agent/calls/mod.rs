@@ -30,7 +30,7 @@ use super::options::Options;
 use super::services::Route;
 use super::status::{Outcomes, Status};
 use crate::access::endpoints::Rule;
-use crate::access::endpoints::passwords::Passwords;
+use crate::access::endpoints::passwords::PasswordChecker;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side, StreamId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -41,7 +41,7 @@ use crate::basics::varint::to_u64;
 use crate::interface::host::Fault;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume::ResumeReason;
-use crate::proxy::call::{BUSY_BYTES, Record, Response};
+use crate::proxy::call::{BUSY_BYTES, Record, ResponseProgress};
 use deferred_end::DeferredEnd;
 use diagnosis::Examiner;
 use host_rewrite::HostRewrite;
@@ -66,7 +66,7 @@ pub(super) struct Calls {
     /// Listeners whose service has just left a connection attempt unanswered.
     pub(super) unanswered: Vec<(ListenerKey, Fault)>,
     /// The calls that wait for a password hash.
-    pub(super) passwords: Passwords<CallId>,
+    pub(super) passwords: PasswordChecker<CallId>,
     /// The calls that wait for their service to accept connections again (`service.retry-for`),
     /// oldest first. A call that the server resets stays in its queue until the next attempt.
     ///
@@ -106,7 +106,7 @@ pub(super) struct Call {
     /// restarts and the call's tunnel is reported as busy with a large body.
     moved: u64,
     /// How much of the response has been forwarded.
-    response: Response,
+    response: ResponseProgress,
     /// Whether the response is open-ended, so that the client normally ends the call by leaving.
     is_open_ended: bool,
     examiner: Examiner,
@@ -134,7 +134,7 @@ impl Calls {
             untagged: Vec::new(),
             busy: VecDeque::new(),
             unanswered: Vec::new(),
-            passwords: Passwords::new(),
+            passwords: PasswordChecker::new(),
             held: SortedMap::new(),
             recorder: options.capture.map(|options| Box::new(Recorder::new(options))),
             replays: VecDeque::new(),
@@ -294,7 +294,7 @@ impl Calls {
             self.replays.retain(|other| *other != id);
             return io.timers.forget(Timer::Replay(id));
         }
-        match reason.filter(|_| call.response < Response::Ended) {
+        match reason.filter(|_| call.response < ResponseProgress::Ended) {
             Some(reason) if call.is_resumable && ResumeReason::Moved.matches(reason) => {
                 self.outcomes.answered += 1;
             }
@@ -306,18 +306,20 @@ impl Calls {
 
 impl Call {
     /// Returns how much of the response has been forwarded.
-    pub(super) const fn response(&self) -> Response {
+    pub(super) const fn response(&self) -> ResponseProgress {
         self.response
     }
 
     /// Returns `true` if the request and the response are both complete.
     pub(super) fn is_over(&self) -> bool {
-        self.response == Response::Ended && self.request.is_complete()
+        self.response == ResponseProgress::Ended && self.request.is_complete()
     }
 
     /// Returns `true` if the end of the response cannot be sent yet.
     fn must_defer_end(&self) -> bool {
-        self.defers_end && self.response == Response::Begun && !self.request.is_complete()
+        self.defers_end
+            && self.response == ResponseProgress::HeadersSent
+            && !self.request.is_complete()
     }
 
     /// Counts transferred body bytes, and returns the call's tunnel after every `BUSY_BYTES`.

@@ -13,7 +13,7 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Action;
 use crate::interface::host::recipient::Recipient;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::proxy::call::Response;
+use crate::proxy::call::ResponseProgress;
 
 /// Sends a request to a listener's service, regardless of its access rule and of a pause. Reports a
 /// refusal if the listener no longer exists or the call cannot be captured.
@@ -42,7 +42,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
             is_resumable: false,
             retry_until: cx.io.now() + backend.retry_for,
             moved: 0,
-            response: Response::None,
+            response: ResponseProgress::None,
             is_open_ended: false,
             examiner: super::Examiner::Off,
             continued: false,

@@ -15,7 +15,7 @@ use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::{Cause, Defect, rules};
 use crate::protocols::rpc::{self, StreamEvent};
 use crate::protocols::tunnel;
-use crate::proxy::call::{self, Response};
+use crate::proxy::call::{self, ResponseProgress};
 use http::StatusCode;
 
 impl Callers<'_> {
@@ -25,7 +25,8 @@ impl Callers<'_> {
         let interim =
             head.status.is_informational() && head.status != StatusCode::SWITCHING_PROTOCOLS;
         let Some(call) = self.calls.all.get_mut(id.0) else { return true };
-        call.response = if interim { Response::Interim } else { Response::Begun };
+        call.response =
+            if interim { ResponseProgress::Interim } else { ResponseProgress::HeadersSent };
         call.request.forbid_retry();
         let is_full = |conn| self.uplinks.tunnel(conn).is_some_and(tunnel::Machine::is_full);
         let full = interim && call.tunnel.is_some_and(is_full);
@@ -166,7 +167,7 @@ impl Callers<'_> {
 
     fn end_response(&mut self, id: CallId) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return true };
-        call.response = Response::Ended;
+        call.response = ResponseProgress::Ended;
         let over = call.is_over();
         if over {
             self.finish(id, None);

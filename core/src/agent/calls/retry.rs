@@ -9,7 +9,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::interface::host::Fault;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::proxy::call::Response;
+use crate::proxy::call::ResponseProgress;
 
 impl Callers<'_> {
     /// Handles a call for which no connection to its service could be established: holds the call
@@ -89,23 +89,23 @@ impl Callers<'_> {
     pub(crate) fn fail(&mut self, id: CallId, reason: Reason, may_retry: bool, sent: bool) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return false };
         call.route.disconnect();
-        if call.request.retry(may_retry && call.response == Response::None, sent) {
+        if call.request.retry(may_retry && call.response == ResponseProgress::None, sent) {
             return true;
         }
         let started = call.request.is_started();
-        if reason == Reason::ConnectionLost && call.response == Response::None {
+        if reason == Reason::ConnectionLost && call.response == ResponseProgress::None {
             call.examiner.closed(self.io, self.listeners.backend_mut(call.route.backend));
         }
-        if call.response < Response::Begun && reason == Reason::WriteTimeout {
+        if call.response < ResponseProgress::HeadersSent && reason == Reason::WriteTimeout {
             // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a
             // failure of the tunnel rather than of the service.
             self.send(id, StreamEvent::Reset(Reset { reason: Reason::UpstreamTimeout, started }));
             self.finish(id, Some(reason));
-        } else if call.response < Response::Begun {
+        } else if call.response < ResponseProgress::HeadersSent {
             // Report `BadResponse`, unless the request's own framing caused the failure.
             let is_request_error = reason == Reason::BadFraming;
             self.reset(id, if is_request_error { reason } else { Reason::BadResponse }, started);
-        } else if call.response == Response::Ended {
+        } else if call.response == ResponseProgress::Ended {
             // The service responded in full and closed without reading the rest of the request.
             self.stop_request(id);
         } else {

@@ -18,7 +18,7 @@ use crate::interface::host::{Action, Fault};
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::{client, rules};
 use crate::protocols::rpc::StreamEvent;
-use crate::proxy::call::Response;
+use crate::proxy::call::ResponseProgress;
 
 /// The HTTP/1 connections to all services, and the pools of the idle ones.
 #[derive(Debug)]
@@ -309,7 +309,7 @@ impl Http1 {
         let end = match local.call.and_then(|id| cx.calls.get_mut(id)) {
             // Count the idle time only up to when the request was sent, because a service may stop
             // reading long before it closes the connection.
-            Some(call) => local.reused.filter(|_| call.response() == Response::None),
+            Some(call) => local.reused.filter(|_| call.response() == ResponseProgress::None),
             // Record the close only if the connection has an idle timer. Otherwise it was never
             // pooled, because the agent chose not to reuse it or the service announced the close.
             None => local.due.and(Some(now)),

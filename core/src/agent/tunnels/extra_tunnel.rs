@@ -11,7 +11,7 @@ use crate::agent::io::{Io, Timer};
 use crate::basics::id::ConnId;
 use crate::basics::time::Instant;
 use crate::protocols::rpc;
-use crate::routing::BUSY;
+use crate::routing::BUSY_DURATION;
 use core::time::Duration;
 
 impl Tunnels {
@@ -21,7 +21,7 @@ impl Tunnels {
         let now = io.now();
         let Some(at) = self.uplinks.registration(tunnel) else { return };
         if let Some(uplink) = self.uplinks.get_mut(tunnel) {
-            uplink.busy = Some(now + BUSY);
+            uplink.busy = Some(now + BUSY_DURATION);
         }
         let far = self.uplinks.tunnel(tunnel).is_some_and(|it| it.rpc().is_high_latency());
         let group = self.group(at);

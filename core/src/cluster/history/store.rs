@@ -156,7 +156,7 @@ impl Store {
 
     /// Evicts the histories that began before the latest deletion of the tenant `name`.
     pub(super) fn erase(&mut self, now: Instant, name: &str) {
-        let owned = self.iter(TenantFilter::of(name));
+        let owned = self.iter(TenantFilter::for_tenant(name));
         let void = owned.filter(|(id, summary)| summary.epoch < self.deletions.epoch(id));
         for endpoint in void.map(|(id, _)| id.clone()).collect::<Vec<_>>() {
             self.remove(&endpoint);

@@ -3,7 +3,7 @@
 
 use super::token::{self, Claims, ISSUER};
 use super::{ActiveCredential, Registry, Scope, credential_prefix, owner};
-use crate::access::auth::index::{Index, earliest_issue};
+use crate::access::auth::index::{Index, earliest_issue_time};
 use crate::access::auth::principal::{Principal, Role, TokenError};
 use crate::access::auth::{EndpointPattern, Grant, Revocation, Revoked, TokenName};
 use crate::basics::port::Port;
@@ -165,7 +165,7 @@ pub(crate) fn restrict(
         let is_deleted = registry.deleted_credentials.get(&key).is_some();
         return if is_deleted || is_locked { Err(Reason::Unauthenticated) } else { Ok(holder) };
     }
-    let issued = earliest_issue(grant.issued, now);
+    let issued = earliest_issue_time(grant.issued, now);
     let is_void = |pattern: &EndpointPattern| {
         let tenant = registry.tenants.get(owner(pattern.as_str()));
         tenant.is_some_and(|tenant| tenant.epoch > 0 && issued <= tenant.deleted)

@@ -99,10 +99,10 @@ impl Index {
         let Ok(pattern) = EndpointPattern::parse(key) else { return };
         let rule = match Entry::<RuleKeys>::decode(record) {
             Some(entry) => entry.object.filter(|_| entry.generation >= epoch(&self.registry, key)),
-            None => Some(RuleKeys::closed()),
+            None => Some(RuleKeys::deny_all()),
         };
         let compile = |rule: RuleKeys| rule.compile(pattern.clone(), self.requires_tokens).ok();
-        let active = rule.and_then(|rule| compile(rule).or_else(|| compile(RuleKeys::closed())));
+        let active = rule.and_then(|rule| compile(rule).or_else(|| compile(RuleKeys::deny_all())));
         let passes_through = active.as_ref().is_some_and(|rule| rule.passthrough);
         self.registry.passthrough.set(key, passes_through.then_some(()));
         self.registry.rules.set(key, active);

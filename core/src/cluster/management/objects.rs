@@ -168,8 +168,8 @@ impl Object for RuleKeys {
             return later;
         }
         // After a deletion, the rule for `NAME-*` applies, which can have any restriction.
-        let rule = later.zip(earlier).and_then(|(later, earlier)| later.narrow(earlier));
-        let mut rule = rule.unwrap_or_else(Self::closed);
+        let rule = later.zip(earlier).and_then(|(later, earlier)| later.restrict_to(earlier));
+        let mut rule = rule.unwrap_or_else(Self::deny_all);
         rule.conflict = true;
         Some(rule)
     }

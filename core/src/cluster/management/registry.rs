@@ -4,7 +4,7 @@ use super::{Scope, TenantLimits, owner};
 use crate::access::auth::EndpointPattern;
 use crate::access::auth::principal::Principal;
 use crate::access::endpoints::Rule;
-use crate::access::endpoints::rules::managed_for;
+use crate::access::endpoints::rules::managed_rules_for;
 use crate::basics::prelude::*;
 use crate::basics::shared_map::SharedMap;
 use crate::routing::{EndpointId, PlainNames, Protocol, RouteKey};
@@ -118,7 +118,7 @@ impl Registry {
 
     /// Returns the rule for an endpoint ID: its own, or else the one for `NAME-*`.
     pub fn rule(&self, endpoint: &str) -> Option<&Rule> {
-        managed_for(&self.rules, endpoint).next()
+        managed_rules_for(&self.rules, endpoint).next()
     }
 
     /// Iterates over the public ports that lead to a TCP or UDP endpoint.

@@ -14,12 +14,12 @@ pub(crate) struct Body {
     queue: VecDeque<BytesMut>,
     /// The flow-control credit that the body's receiver has granted and that is still unused, in
     /// bytes.
-    allowed: usize,
+    available_credit: usize,
     /// The total flow-control credit that the receiver has granted in the current attempt, in
     /// bytes.
-    requested: usize,
+    receiver_credit_total: usize,
     /// The total flow-control credit passed on to the sender, in bytes, including before any retry.
-    granted: usize,
+    sender_credit_total: usize,
     end: End,
     end_sent: bool,
     /// A copy of all data passed to the receiver, kept while a retry is possible.
@@ -34,7 +34,7 @@ pub(crate) struct Body {
 #[derive(Debug)]
 enum End {
     Open,
-    Plain,
+    WithoutTrailers,
     Trailers(Box<Fields>),
 }
 
@@ -44,10 +44,10 @@ impl Body {
     pub(crate) fn new(end: bool, replay: Option<usize>) -> Self {
         Self {
             queue: VecDeque::new(),
-            allowed: 0,
-            requested: 0,
-            granted: 0,
-            end: if end { End::Plain } else { End::Open },
+            available_credit: 0,
+            receiver_credit_total: 0,
+            sender_credit_total: 0,
+            end: if end { End::WithoutTrailers } else { End::Open },
             end_sent: end,
             replay: replay.map(|_| BytesMut::new()),
             replay_max: replay.unwrap_or_default(),
@@ -57,25 +57,25 @@ impl Body {
 
     /// Adds `more` bytes of credit from the receiver. Returns the additional credit to grant the
     /// sender.
-    pub(crate) fn credit(&mut self, more: usize) -> usize {
-        self.allowed = self.allowed.saturating_add(more);
-        self.requested = self.requested.saturating_add(more);
-        let extra = self.requested.saturating_sub(self.granted);
-        self.granted = self.granted.saturating_add(extra);
+    pub(crate) fn add_credit(&mut self, more: usize) -> usize {
+        self.available_credit = self.available_credit.saturating_add(more);
+        self.receiver_credit_total = self.receiver_credit_total.saturating_add(more);
+        let extra = self.receiver_credit_total.saturating_sub(self.sender_credit_total);
+        self.sender_credit_total = self.sender_credit_total.saturating_add(extra);
         extra
     }
 
     /// Queues a chunk from the sender.
     pub(crate) fn push(&mut self, bytes: BytesMut, end: bool) {
         if end {
-            self.end = End::Plain;
+            self.end = End::WithoutTrailers;
         }
         if bytes.is_empty() {
             return;
         }
         match self.queue.back_mut() {
             // Coalesce small chunks, whose overhead would otherwise exceed their contents.
-            Some(last) if last.len() + bytes.len() <= JOINED_MAX => {
+            Some(last) if last.len() + bytes.len() <= COALESCED_MAX => {
                 last.extend_from_slice(&bytes);
             }
             Some(_) | None => enqueue(&mut self.queue, bytes),
@@ -85,19 +85,19 @@ impl Body {
     /// Equivalent to [`push`](Self::push) followed by [`next`](Self::next), with a fast path for
     /// the common case in which the chunk does not need to be queued.
     #[inline]
-    pub(crate) fn pass(&mut self, bytes: BytesMut, end: bool) -> Option<StreamEvent> {
-        if self.queue.is_empty() && (1..=self.allowed).contains(&bytes.len()) {
+    pub(crate) fn forward(&mut self, bytes: BytesMut, end: bool) -> Option<StreamEvent> {
+        if self.queue.is_empty() && (1..=self.available_credit).contains(&bytes.len()) {
             if end {
-                self.end = End::Plain;
+                self.end = End::WithoutTrailers;
             }
-            return Some(self.spend(bytes));
+            return Some(self.consume_credit(bytes));
         }
         self.push(bytes, end);
         self.next()
     }
 
     /// Ends the body with trailers from the sender.
-    pub(crate) fn trailers(&mut self, fields: Fields) {
+    pub(crate) fn push_trailers(&mut self, fields: Fields) {
         self.end = End::Trailers(Box::new(fields));
     }
 
@@ -110,7 +110,7 @@ impl Body {
     /// buffer holds a copy, or if nothing has been sent yet because the receiver has granted no
     /// credit.
     pub(crate) fn can_replay(&self) -> bool {
-        self.requested == 0 || self.replay.is_some()
+        self.receiver_credit_total == 0 || self.replay.is_some()
     }
 
     /// Returns `true` if the sender has finished the body.
@@ -120,7 +120,7 @@ impl Body {
 
     /// Returns `true` if the receiver has unused credit and is waiting for the sender.
     pub(crate) fn awaits_sender(&self) -> bool {
-        self.allowed > 0 && self.queue.is_empty()
+        self.available_credit > 0 && self.queue.is_empty()
     }
 
     /// Returns the number of bytes that wait for credit.
@@ -134,7 +134,7 @@ impl Body {
     }
 
     /// Returns `true` if the whole body, including its end, has been passed to the receiver.
-    pub(crate) fn is_over(&self) -> bool {
+    pub(crate) fn is_finished(&self) -> bool {
         self.end_sent
     }
 
@@ -144,9 +144,9 @@ impl Body {
             self.queue.drain(..).for_each(|unsent| sent.unsplit(unsent));
             self.queue.extend((!sent.is_empty()).then_some(sent));
         }
-        self.allowed = 0;
-        self.requested = 0;
-        self.end_sent = self.queue.is_empty() && matches!(self.end, End::Plain);
+        self.available_credit = 0;
+        self.receiver_credit_total = 0;
+        self.end_sent = self.queue.is_empty() && matches!(self.end, End::WithoutTrailers);
         self.end_sent
     }
 
@@ -154,7 +154,7 @@ impl Body {
     /// receiver's flow-control credit.
     pub(crate) fn next(&mut self) -> Option<StreamEvent> {
         if let Some(piece) = self.queue.front_mut() {
-            let fits = piece.len().min(self.allowed);
+            let fits = piece.len().min(self.available_credit);
             if fits == 0 {
                 return None;
             }
@@ -162,14 +162,14 @@ impl Body {
             if piece.is_empty() {
                 self.queue.pop_front();
             }
-            return Some(self.spend(bytes));
+            return Some(self.consume_credit(bytes));
         }
         if self.end_sent {
             return None;
         }
         let event = match &mut self.end {
             End::Open => return None,
-            End::Plain => StreamEvent::Data { bytes: BytesMut::new(), end: true },
+            End::WithoutTrailers => StreamEvent::Data { bytes: BytesMut::new(), end: true },
             End::Trailers(fields) => StreamEvent::Trailers((**fields).clone()),
         };
         self.end_sent = true;
@@ -177,21 +177,21 @@ impl Body {
     }
 
     /// Deducts `bytes` from the receiver's credit and wraps them in a data event.
-    fn spend(&mut self, bytes: BytesMut) -> StreamEvent {
-        self.allowed -= bytes.len();
+    fn consume_credit(&mut self, bytes: BytesMut) -> StreamEvent {
+        self.available_credit -= bytes.len();
         self.replay.take_if(|sent| sent.len() + bytes.len() > self.replay_max);
         if let Some(sent) = &mut self.replay {
             sent.extend_from_slice(&bytes);
         }
-        let end = self.queue.is_empty() && matches!(self.end, End::Plain);
+        let end = self.queue.is_empty() && matches!(self.end, End::WithoutTrailers);
         self.end_sent = end;
-        self.stalls += u64::from(self.allowed == 0 && !end);
+        self.stalls += u64::from(self.available_credit == 0 && !end);
         StreamEvent::Data { bytes, end }
     }
 }
 
 /// Queued chunks are coalesced up to this size, in bytes.
-const JOINED_MAX: usize = 4 * COPY_MAX;
+const COALESCED_MAX: usize = 4 * COPY_MAX;
 
 #[cfg(test)]
 mod tests {
@@ -207,10 +207,10 @@ mod tests {
         assert!(body.queue.len() <= 17 && held(&body.queue) <= 1 << 18);
         body.push(BytesMut::new(), true);
         assert!(!body.restart());
-        body.credit(1 << 20);
+        body.add_credit(1 << 20);
         let Some(StreamEvent::Data { bytes, end: true }) = body.next() else { panic!("no end") };
         assert_eq!(bytes.len(), 1 << 16);
-        assert!(body.next().is_none() && body.is_over());
+        assert!(body.next().is_none() && body.is_finished());
         assert!(body.replay.as_ref().is_some_and(|held| held.capacity() <= 1 << 17));
     }
 
@@ -219,14 +219,14 @@ mod tests {
         let mut body = Body::new(false, Some(4));
         body.push(BytesMut::from(&b"abcdefgh"[..]), true);
         for _ in 0..2 {
-            body.credit(4);
+            body.add_credit(4);
             assert_eq!(
                 body.next(),
                 Some(StreamEvent::Data { bytes: b"abcd"[..].into(), end: false })
             );
             assert!(body.can_replay() && !body.restart());
         }
-        body.credit(5);
+        body.add_credit(5);
         assert!(body.next().is_some() && !body.can_replay());
     }
 
@@ -235,8 +235,8 @@ mod tests {
         for credit in 0..=3 {
             let (mut body, mut read) = (Body::new(false, None), BytesMut::with_capacity(1 << 16));
             read.extend_from_slice(b"abc");
-            body.credit(credit);
-            body.pass(read.split(), false);
+            body.add_credit(credit);
+            body.forward(read.split(), false);
             assert!(read.try_reclaim(1 << 16), "with a credit of {credit}");
         }
     }
@@ -249,9 +249,9 @@ mod tests {
             let [mut one, mut other] = [(); 2].map(|()| Body::new(false, (seed < 50).then_some(4)));
             for byte in 0..=5 {
                 let (credit, piece) = (few(), BytesMut::from(&[byte; 3][..few()]));
-                assert_eq!(one.credit(credit), other.credit(credit));
+                assert_eq!(one.add_credit(credit), other.add_credit(credit));
                 other.push(piece.clone(), byte == 5);
-                assert_eq!(one.pass(piece, byte == 5), other.next());
+                assert_eq!(one.forward(piece, byte == 5), other.next());
                 assert_eq!(alloc::format!("{one:?}"), alloc::format!("{other:?}"));
             }
         }
@@ -260,14 +260,14 @@ mod tests {
     #[test]
     fn retry_replays_the_sent_body_followed_by_the_rest() {
         let mut body = Body::new(false, Some(100));
-        body.credit(2);
+        body.add_credit(2);
         body.push(BytesMut::from(&b"hello"[..]), false);
         let Some(StreamEvent::Data { bytes, end: false }) = body.next() else { panic!("no chunk") };
         assert_eq!(bytes, b"he"[..]);
         assert!(body.can_replay() && !body.restart());
         body.push(BytesMut::from(&b"!"[..]), true);
         for _ in 0..2 {
-            body.credit(100);
+            body.add_credit(100);
             let Some(StreamEvent::Data { bytes, end: true }) = body.next() else {
                 panic!("no end")
             };

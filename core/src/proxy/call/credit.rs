@@ -10,14 +10,14 @@ pub(super) struct RelayCredit {
     /// The initial window that the entry node may send, in bytes, until the callee's is known.
     window: Option<usize>,
     /// The number of forwarded bytes for which no credit has been returned yet.
-    owed: usize,
+    uncredited_bytes: usize,
     released: bool,
 }
 
 impl RelayCredit {
     /// Creates the state for a call whose caller may send `window` bytes without further credit.
     pub(super) const fn new(window: usize) -> Self {
-        Self { window: Some(window), owed: 0, released: false }
+        Self { window: Some(window), uncredited_bytes: 0, released: false }
     }
 
     /// Records that the callee has granted `count` bytes.
@@ -31,7 +31,7 @@ impl RelayCredit {
 
     /// Records that `count` bytes were passed to the callee.
     pub(super) const fn on_forwarded(&mut self, count: usize) {
-        self.owed = self.owed.saturating_add(count);
+        self.uncredited_bytes = self.uncredited_bytes.saturating_add(count);
     }
 
     /// Stops delaying credit.
@@ -41,6 +41,7 @@ impl RelayCredit {
 
     /// Takes the credit that must be returned to the caller now, if any.
     pub(super) fn take(&mut self) -> Option<usize> {
-        (self.released && self.owed > 0).then(|| core::mem::take(&mut self.owed))
+        (self.released && self.uncredited_bytes > 0)
+            .then(|| core::mem::take(&mut self.uncredited_bytes))
     }
 }

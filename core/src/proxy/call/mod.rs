@@ -9,15 +9,15 @@
 mod body;
 mod credit;
 mod record;
-mod remainder;
 mod response;
 mod resumable;
 mod retry;
-mod trail;
+mod stats;
+mod unsent_body;
 
 pub(crate) use body::Body;
 pub(crate) use record::{Outcome, Record, is_open_ended, path};
-pub(crate) use remainder::Remainder;
+pub(crate) use unsent_body::UnsentBody;
 
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -31,8 +31,8 @@ use crate::protocols::tcp;
 use crate::routing::{FailedAttempt, RouteKey, Target};
 use credit::RelayCredit;
 use http::StatusCode;
-use retry::{Failed, reason_for_client};
-use trail::Trail;
+use retry::{AttemptFailure, reason_for_client};
+use stats::CallStats;
 
 /// The state of one proxied request and its response.
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(crate) struct Call {
     caller: Caller,
     stage: Stage,
     /// The node that this call bypasses, if its target is a substitute for that node.
-    holder: Option<InstanceId>,
+    bypassed_node: Option<InstanceId>,
     /// The endpoint and request head, kept while a retry is possible.
     retry_request: Option<(RouteKey, RequestHead)>,
     /// The number of times that the call was retried because a target refused to start it.
@@ -52,22 +52,22 @@ pub(crate) struct Call {
     /// service, and targets that no longer serve the endpoint.
     refused_at: Vec<FailedAttempt>,
     /// The request body.
-    upload: Body,
+    request_body: Body,
     /// The credit for the request body that is owed to the caller, if the caller is another node.
     relay_credit: Option<RelayCredit>,
     /// The response body. Used only if the caller is another node, which applies flow control to
     /// it.
-    download: Body,
+    response_body: Body,
     /// Whether any part of the request may have reached a service.
     started: bool,
     /// Body bytes transferred in both directions. Reset to 0 whenever the count reaches
     /// [`BUSY_BYTES`] and the call reports its target as busy with a large body.
-    moved: u64,
-    response: Response,
+    bytes_transferred: u64,
+    response: ResponseProgress,
     /// Whether the service may read the rest of a client's request body after its final response.
     duplex: bool,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
-    continued: bool,
+    has_forwarded_continue: bool,
     /// Whether the request asks for a protocol upgrade.
     upgrade: bool,
     /// The number of body bytes still expected in an upgrade request. Later bytes belong to the
@@ -78,11 +78,11 @@ pub(crate) struct Call {
     stop_sending: Option<Reset>,
     /// The deadline for the response headers. It does not apply while the call is waiting for the
     /// client's body.
-    due: Option<Instant>,
+    response_deadline: Option<Instant>,
     /// The call's data for the access log and metrics.
     pub(crate) record: Record,
     /// The call's data for the traffic statistics. Only a client's call reports it.
-    pub(crate) trail: Trail,
+    pub(crate) stats: CallStats,
 }
 
 /// The origin of a call.
@@ -104,7 +104,7 @@ pub(crate) enum Action {
         /// The requested endpoint.
         endpoint: RouteKey,
         /// The previous failed attempt, if this is a retry.
-        tried: Option<FailedAttempt>,
+        failed_attempt: Option<FailedAttempt>,
         /// The request head.
         head: RequestHead,
         /// Whether the request has no body.
@@ -114,12 +114,12 @@ pub(crate) enum Action {
     /// another node).
     ToCallee(Target, StreamEvent),
     /// Remove the call from this target's count of calls in flight, which load balancing uses.
-    Leave(Target),
+    ReleaseTarget(Target),
     /// Prefer other targets for a while, because this target's agent is paused or cannot reach its
     /// service.
-    Avoid(Target),
+    AvoidTarget(Target),
     /// Mark this target as busy: a large body is causing head-of-line blocking on its connection.
-    Busy(Target),
+    MarkBusy(Target),
     /// Send this stream event to the caller. `Credit` lets the caller send more of the request
     /// body. `Reset` aborts the response or, if the caller is a node, reports why there is no
     /// response.
@@ -129,15 +129,15 @@ pub(crate) enum Action {
     Refuse(Reason),
     /// A call forwarded by another node has finished. The flag is set if the response was complete.
     /// Not used for a client's call, which its connection finishes.
-    Over(bool),
+    Finished(bool),
 }
 
 /// The routing result for a call: the chosen target, and a copy of the request head for retries.
 #[derive(Debug)]
-pub(crate) struct Placement {
+pub(crate) struct RoutingResult {
     pub(crate) target: Target,
     /// The node that was chosen as the upstream, if `target` is a local substitute for that node.
-    pub(crate) holder: Option<InstanceId>,
+    pub(crate) bypassed_node: Option<InstanceId>,
     pub(crate) endpoint: RouteKey,
     pub(crate) head: RequestHead,
 }
@@ -146,22 +146,22 @@ pub(crate) struct Placement {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Stage {
     /// A target is being chosen. Contains the previous failure if this is a retry.
-    Seeking(Option<Failed>),
+    Routing(Option<AttemptFailure>),
     /// The call is in flight at this target.
-    Live(Target),
+    InFlight(Target),
     /// The call has finished or has not started.
-    Over,
+    Finished,
 }
 
 /// How much of a response has been sent to the caller.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Response {
+pub(crate) enum ResponseProgress {
     /// No part of the response has been sent.
     None,
     /// An interim (1xx) response has been sent.
     Interim,
     /// The headers of the final response have been sent.
-    Begun,
+    HeadersSent,
     /// The complete response has been sent.
     Ended,
 }
@@ -182,25 +182,25 @@ impl Call {
         let replay = matches!(caller, Caller::Client(_)).then_some(replay_bytes);
         Self {
             caller,
-            stage: Stage::Over,
-            holder: None,
+            stage: Stage::Finished,
+            bypassed_node: None,
             retry_request: None,
             refusals: 0,
             retried_after_loss: false,
             refused_at: Vec::new(),
-            upload: Body::new(end, replay),
+            request_body: Body::new(end, replay),
             relay_credit: (caller == Caller::Node).then(|| RelayCredit::new(replay_bytes)),
-            download: Body::new(false, None),
+            response_body: Body::new(false, None),
             started: false,
-            moved: 0,
-            response: Response::None,
+            bytes_transferred: 0,
+            response: ResponseProgress::None,
             duplex: false,
-            continued: false,
+            has_forwarded_continue: false,
             upgrade,
             upgrade_body_left: 0,
             stop_sending: None,
-            due: None,
-            trail: Trail::new(record.since),
+            response_deadline: None,
+            stats: CallStats::new(record.started_at),
             record,
         }
     }
@@ -218,9 +218,9 @@ impl Call {
             self.upgrade_body_left =
                 framing::upgrade_body_length(&head.fields).saturating_sub(self.record.bytes_in);
         }
-        self.stage = Stage::Seeking(None);
+        self.stage = Stage::Routing(None);
         self.await_response(now);
-        out.push_back(Action::Route { endpoint, tried: None, head, end });
+        out.push_back(Action::Route { endpoint, failed_attempt: None, head, end });
     }
 
     /// Handles the routing result: the chosen target, or the reason that there is none. Returns
@@ -229,27 +229,30 @@ impl Call {
     pub(crate) fn on_routed(
         &mut self,
         now: Instant,
-        found: Result<Placement, Reason>,
+        found: Result<RoutingResult, Reason>,
         out: &mut VecDeque<Action>,
     ) -> bool {
-        let Stage::Seeking(failed) = self.stage else { return false };
+        let Stage::Routing(failed) = self.stage else { return false };
         let goes = found.is_ok();
         match found {
-            Ok(Placement { target, holder, endpoint, head }) => {
-                self.holder = holder;
+            Ok(RoutingResult { target, bypassed_node, endpoint, head }) => {
+                self.bypassed_node = bypassed_node;
                 self.retry_request = Some((endpoint, head));
-                self.stage = Stage::Live(target);
+                self.stage = Stage::InFlight(target);
                 self.record.target = Some(target);
-                self.trail.begin_attempt(now, target, holder);
+                self.stats.begin_attempt(now, target, bypassed_node);
                 self.send(now, target, out);
             }
             Err(route_error) => {
-                let route_error = self.search_failure(route_error);
-                self.stage = Stage::Over;
+                let route_error = self.resume_failure_reason(route_error);
+                self.stage = Stage::Finished;
                 let first = failed.map(|failed| failed.reset);
                 if self.caller == Caller::Node {
                     let reset = first.unwrap_or(Reset { reason: route_error, started: false });
-                    out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Over(false)]);
+                    out.extend([
+                        Action::ToCaller(StreamEvent::Reset(reset)),
+                        Action::Finished(false),
+                    ]);
                 } else {
                     let mapped = first.map(|reset| reason_for_client(reset.reason, self.started));
                     let mapped = mapped.filter(|reason| *reason != Reason::NoUpstream);
@@ -269,7 +272,7 @@ impl Call {
     ) {
         match event {
             StreamEvent::Data { .. } | StreamEvent::Trailers(_)
-                if self.stop_sending.is_some() || self.upload.has_ended() =>
+                if self.stop_sending.is_some() || self.request_body.has_ended() =>
             {
                 return;
             }
@@ -277,31 +280,32 @@ impl Call {
                 let record = &mut self.record;
                 let taken = to_u64(bytes.len());
                 record.bytes_in = record.bytes_in.saturating_add(taken);
-                if !self.upgrade && self.response <= Response::Interim {
-                    self.trail.uploaded = now;
+                if !self.upgrade && self.response <= ResponseProgress::Interim {
+                    self.stats.uploaded_at = now;
                 }
                 self.upgrade_body_left = self.upgrade_body_left.saturating_sub(taken);
-                self.upload.push(bytes, end || self.is_upgrade_declined());
-                self.moved(taken, out);
+                self.request_body.push(bytes, end || self.is_upgrade_declined());
+                self.count_transferred(taken, out);
             }
-            StreamEvent::Trailers(fields) => self.upload.trailers(fields),
+            StreamEvent::Trailers(fields) => self.request_body.push_trailers(fields),
             StreamEvent::Credit(more) => {
-                self.download.credit(more);
+                self.response_body.add_credit(more);
                 return self.deliver(out);
             }
             StreamEvent::Reset(reset) => {
-                if let Stage::Live(target) = self.stage {
+                if let Stage::InFlight(target) = self.stage {
                     out.push_back(Action::ToCallee(target, event));
                 }
-                self.leave(out);
-                let is_answered = self.download.is_over() || self.record.is_closed_by(reset.reason);
-                return out.push_back(Action::Over(is_answered));
+                self.release_target(out);
+                let is_answered =
+                    self.response_body.is_finished() || self.record.is_closed_by(reset.reason);
+                return out.push_back(Action::Finished(is_answered));
             }
             // Ignore request and response heads. A caller never sends a response, and its request
             // head was already handled when the call began.
             StreamEvent::Request { .. } | StreamEvent::Response { .. } => return,
         }
-        if let Stage::Live(target) = self.stage {
+        if let Stage::InFlight(target) = self.stage {
             self.send(now, target, out);
         }
     }
@@ -309,8 +313,8 @@ impl Call {
     /// Grants the callee `count` bytes of credit after that much of the response body was written
     /// to the client's socket.
     pub(crate) fn on_written(&mut self, count: usize, out: &mut VecDeque<Action>) {
-        if let Stage::Live(target) = self.stage
-            && self.response < Response::Ended
+        if let Stage::InFlight(target) = self.stage
+            && self.response < ResponseProgress::Ended
         {
             out.push_back(Action::ToCallee(target, StreamEvent::Credit(count)));
         }
@@ -325,30 +329,30 @@ impl Call {
         body: usize,
         reason: Option<Reason>,
     ) {
-        self.response = Response::Ended;
-        self.due = None;
-        self.record.respond(now, status);
+        self.response = ResponseProgress::Ended;
+        self.response_deadline = None;
+        self.record.record_response(now, status);
         self.record.reason = reason;
         self.record.bytes_out = to_u64(body);
     }
 
     /// Returns whether the call is in flight at a target.
-    pub(crate) const fn is_live(&self) -> bool {
-        matches!(self.stage, Stage::Live(_))
+    pub(crate) const fn is_in_flight(&self) -> bool {
+        matches!(self.stage, Stage::InFlight(_))
     }
 
     /// Returns whether the call is in flight and has no final response yet.
     pub(crate) fn awaits_response(&self) -> bool {
-        matches!(self.stage, Stage::Live(_)) && self.response <= Response::Interim
+        matches!(self.stage, Stage::InFlight(_)) && self.response <= ResponseProgress::Interim
     }
 
     /// Resets the call at the callee with `reason`, if the call is in flight.
     pub(crate) fn cancel(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
-        if let Stage::Live(target) = self.stage {
+        if let Stage::InFlight(target) = self.stage {
             let event = StreamEvent::Reset(Reset { reason, started: true });
             out.push_back(Action::ToCallee(target, event));
         }
-        self.leave(out);
+        self.release_target(out);
     }
 
     /// Handles a client disconnect.
@@ -356,20 +360,23 @@ impl Call {
     /// A request whose body was sent in full is still delivered to the service, because some
     /// clients do not wait for the response. This does not apply to HTTP/2, where such a client
     /// cannot be distinguished from one that cancels.
-    pub(crate) fn abandon(&mut self, out: &mut VecDeque<Action>) {
-        let uploaded = self.record.bytes_in > 0 && self.upload.is_over() && !self.upgrade;
-        let delivers = uploaded && !self.record.http2 && self.response <= Response::Interim;
+    pub(crate) fn on_client_disconnect(&mut self, out: &mut VecDeque<Action>) {
+        let uploaded = self.record.bytes_in > 0 && self.request_body.is_finished() && !self.upgrade;
+        let delivers = uploaded && !self.record.http2 && self.response <= ResponseProgress::Interim;
         self.cancel(if delivers { Reason::Closed } else { Reason::Canceled }, out);
     }
 
     /// Takes the rest of the request body if the client has completed its part of the exchange, but
     /// the service has yet to read that rest. The remainder takes over the call's target.
-    pub(crate) fn take_remainder(&mut self) -> Option<Remainder> {
-        let Stage::Live(target) = self.stage else { return None };
-        let is_complete = self.response == Response::Ended && self.upload.has_ended();
+    pub(crate) fn take_unsent_body(&mut self) -> Option<UnsentBody> {
+        let Stage::InFlight(target) = self.stage else { return None };
+        let is_complete = self.response == ResponseProgress::Ended && self.request_body.has_ended();
         (self.duplex && is_complete).then(|| {
-            self.stage = Stage::Over;
-            Remainder::new(target, core::mem::replace(&mut self.upload, Body::new(true, None)))
+            self.stage = Stage::Finished;
+            UnsentBody::new(
+                target,
+                core::mem::replace(&mut self.request_body, Body::new(true, None)),
+            )
         })
     }
 
@@ -379,7 +386,9 @@ impl Call {
     /// which means that the client has yet to send part of the request body. The next body chunk
     /// restarts the timeout.
     pub(crate) fn tick(&mut self, now: Instant, owes: bool, out: &mut VecDeque<Action>) {
-        if self.due.take_if(|due| *due <= now).is_some() && !(owes && self.upload.awaits_sender()) {
+        if self.response_deadline.take_if(|due| *due <= now).is_some()
+            && !(owes && self.request_body.awaits_sender())
+        {
             self.cancel(Reason::UpstreamTimeout, out);
             self.fail(Reason::UpstreamTimeout, out);
         }
@@ -387,7 +396,7 @@ impl Call {
 
     /// Returns the response deadline. Calls from other nodes have none.
     pub(crate) const fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.response_deadline
     }
 
     /// Returns the targets that refused the call and would refuse it again.
@@ -398,43 +407,43 @@ impl Call {
     /// Returns `true` if the service has accepted a client's request and waits for more of its body.
     /// The connection must keep delivering that body, even after the end of the response.
     pub(crate) fn is_duplex(&self) -> bool {
-        self.duplex && matches!(self.stage, Stage::Live(_)) && !self.upload.has_ended()
+        self.duplex && matches!(self.stage, Stage::InFlight(_)) && !self.request_body.has_ended()
     }
 
     /// Returns whether the callee of a raw stream ended its output and has gone with `reset`. As
     /// after the exit of a process with a socket, the client still receives all of that output.
     pub(crate) fn outlives_callee(&self, reset: Reset) -> bool {
-        let has_ended = self.response == Response::Ended || self.download.has_ended();
+        let has_ended = self.response == ResponseProgress::Ended || self.response_body.has_ended();
         let is_raw = self.record.status == 101 && !self.record.is_resumable;
         is_raw && has_ended && tcp::is_callee_disconnect(reset.reason)
     }
 
     /// Returns the request body and the response body of a call that another node has forwarded.
     pub(crate) const fn bodies(&self) -> (&Body, &Body) {
-        (&self.upload, &self.download)
+        (&self.request_body, &self.response_body)
     }
 
     /// Returns whether the call is waiting for a target.
-    pub(crate) const fn is_seeking(&self) -> bool {
-        matches!(self.stage, Stage::Seeking(_))
+    pub(crate) const fn is_routing(&self) -> bool {
+        matches!(self.stage, Stage::Routing(_))
     }
 
     /// Returns how much of the response has been sent.
-    pub(crate) const fn response(&self) -> Response {
+    pub(crate) const fn response(&self) -> ResponseProgress {
         self.response
     }
 
     /// Returns the number of times that the request or response body ran out of credit.
     pub(crate) fn stalls(&self) -> u64 {
-        self.upload.stalls() + self.download.stalls()
+        self.request_body.stalls() + self.response_body.stalls()
     }
 
     /// Forwards as much of the request body as the callee's credit allows.
     fn send(&mut self, now: Instant, target: Target, out: &mut VecDeque<Action>) {
         let mut moved = false;
-        while let Some(event) = self.upload.next() {
+        while let Some(event) = self.request_body.next() {
             if let Some(credit) = &mut self.relay_credit {
-                credit.on_forwarded(length(&event));
+                credit.on_forwarded(body_len(&event));
             }
             out.push_back(Action::ToCallee(target, event));
             moved = true;
@@ -450,7 +459,7 @@ impl Call {
         let Some(credit) = &mut self.relay_credit else { return };
         // A response rules out a retry. After the end of the body, credit only tells the link that
         // the data has been consumed, which an abandoned call waits for.
-        if self.response > Response::None || self.upload.has_ended() {
+        if self.response > ResponseProgress::None || self.request_body.has_ended() {
             credit.release();
         }
         out.extend(credit.take().map(|count| Action::ToCaller(StreamEvent::Credit(count))));
@@ -459,26 +468,26 @@ impl Call {
     /// Starts or restarts the response timeout, which runs from the last forwarded request byte.
     fn await_response(&mut self, now: Instant) {
         if let Caller::Client(timeout) = self.caller
-            && self.response <= Response::Interim
+            && self.response <= ResponseProgress::Interim
         {
-            self.due = Some(now + timeout);
+            self.response_deadline = Some(now + timeout);
         }
     }
 
     /// Releases the call's target if the request and response are both complete. Returns `true` if
     /// the call has now finished.
     fn finish_if_complete(&mut self, out: &mut VecDeque<Action>) -> bool {
-        if self.response < Response::Ended
-            || !(self.upload.is_over() || self.stop_sending.is_some())
+        if self.response < ResponseProgress::Ended
+            || !(self.request_body.is_finished() || self.stop_sending.is_some())
         {
             return false;
         }
         if let Some(reset) = self.stop_sending {
             out.push_back(Action::ToCaller(StreamEvent::Reset(reset)));
         }
-        self.leave(out);
+        self.release_target(out);
         if self.caller == Caller::Node {
-            out.push_back(Action::Over(true));
+            out.push_back(Action::Finished(true));
         }
         true
     }
@@ -486,7 +495,7 @@ impl Call {
     /// Reports a failure to the client: with an error response if the response has not started, and
     /// otherwise by visibly aborting the response.
     fn fail(&mut self, reason: Reason, out: &mut VecDeque<Action>) {
-        if self.response <= Response::Interim {
+        if self.response <= ResponseProgress::Interim {
             return out.push_back(Action::Refuse(reason));
         }
         self.record.reason = Some(reason);
@@ -495,27 +504,27 @@ impl Call {
 
     /// Counts transferred body bytes. After every [`BUSY_BYTES`], marks the target as busy so that
     /// load balancing steers other calls away from it.
-    fn moved(&mut self, count: u64, out: &mut VecDeque<Action>) {
-        self.moved = self.moved.saturating_add(count);
-        if let Stage::Live(target) = self.stage
-            && self.moved >= BUSY_BYTES
+    fn count_transferred(&mut self, count: u64, out: &mut VecDeque<Action>) {
+        self.bytes_transferred = self.bytes_transferred.saturating_add(count);
+        if let Stage::InFlight(target) = self.stage
+            && self.bytes_transferred >= BUSY_BYTES
         {
-            self.moved = 0;
-            out.push_back(Action::Busy(target));
+            self.bytes_transferred = 0;
+            out.push_back(Action::MarkBusy(target));
         }
     }
 
     /// Marks the call as finished and releases its target, if it has one.
-    fn leave(&mut self, out: &mut VecDeque<Action>) {
-        if let Stage::Live(target) = core::mem::replace(&mut self.stage, Stage::Over) {
-            out.push_back(Action::Leave(target));
+    fn release_target(&mut self, out: &mut VecDeque<Action>) {
+        if let Stage::InFlight(target) = core::mem::replace(&mut self.stage, Stage::Finished) {
+            out.push_back(Action::ReleaseTarget(target));
         }
     }
 
     /// Returns `true` if the service declined the request's upgrade and the whole request body has
     /// arrived.
     fn is_upgrade_declined(&self) -> bool {
-        let refused = self.response >= Response::Begun && !self.is_upgraded();
+        let refused = self.response >= ResponseProgress::HeadersSent && !self.is_upgraded();
         self.upgrade && refused && self.upgrade_body_left == 0
     }
 
@@ -536,7 +545,7 @@ pub(crate) fn should_forward_interim(status: StatusCode, continued: &mut bool, f
 }
 
 /// Returns the number of body bytes in a stream event.
-fn length(event: &StreamEvent) -> usize {
+fn body_len(event: &StreamEvent) -> usize {
     if let StreamEvent::Data { bytes, .. } = event { bytes.len() } else { 0 }
 }
 

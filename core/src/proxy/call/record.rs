@@ -40,13 +40,13 @@ pub(crate) struct Record {
     /// The number of body bytes sent to the caller.
     pub(crate) bytes_out: u64,
     /// When the request headers were complete.
-    pub(super) since: Instant,
+    pub(super) started_at: Instant,
     /// The time from the end of the request headers until the response headers arrived.
-    first: Option<Duration>,
+    time_to_headers: Option<Duration>,
     /// The target of the most recent attempt.
     pub(crate) target: Option<Target>,
     /// Whether the call asks to resume a TCP connection, so that only one agent can accept it.
-    pub(crate) resumes: bool,
+    pub(crate) is_resumption: bool,
     /// Whether the agent has accepted the call as part of a resumable connection.
     pub(crate) is_resumable: bool,
     /// Whether the call carries a UDP flow. Apart from that, it counts as a TCP connection.
@@ -63,9 +63,9 @@ pub(crate) struct Outcome {
     /// Why the request failed, if it did.
     pub(crate) reason: Option<Reason>,
     /// The time until the response headers arrived, if they did.
-    pub(crate) first: Option<Duration>,
+    pub(crate) time_to_headers: Option<Duration>,
     /// The total duration of the request.
-    pub(crate) whole: Duration,
+    pub(crate) duration: Duration,
     /// The number of body bytes received from the client and sent to it, in that order.
     pub(crate) bytes: (u64, u64),
     /// The number of times that the request or response body ran out of credit.
@@ -75,7 +75,7 @@ pub(crate) struct Outcome {
 impl Record {
     /// Creates the record of a call that starts at `now`.
     pub(crate) fn new(now: Instant, id: String, method: Option<Method>) -> Self {
-        Self { since: now, id, method, ..Self::default() }
+        Self { started_at: now, id, method, ..Self::default() }
     }
 
     /// Returns `true` if the request method is idempotent (RFC 9110, section 9.2.2), or the call
@@ -98,7 +98,7 @@ impl Record {
             return None;
         }
         let was_served =
-            self.status == 101 && (self.bytes_out > 0 || self.resumes) && self.is_tcp();
+            self.status == 101 && (self.bytes_out > 0 || self.is_resumption) && self.is_tcp();
         (!(was_served && matches!(reason, Reason::Canceled | Reason::ServiceReset)))
             .then_some(reason)
     }
@@ -115,16 +115,16 @@ impl Record {
     }
 
     /// Records the status code and start time of the final response.
-    pub(crate) fn respond(&mut self, now: Instant, status: StatusCode) {
+    pub(crate) fn record_response(&mut self, now: Instant, status: StatusCode) {
         self.status = status.as_u16();
-        self.first = Some(now - self.since);
+        self.time_to_headers = Some(now - self.started_at);
     }
 
     /// Returns the metrics of a call that finished at `now`.
     pub(crate) fn outcome(&self, now: Instant, stalls: u64) -> Outcome {
-        let (status, reason, first) = (self.status, self.failure(), self.first);
+        let (status, reason, time_to_headers) = (self.status, self.failure(), self.time_to_headers);
         let bytes = (self.bytes_in, self.bytes_out);
-        Outcome { status, reason, first, whole: now - self.since, bytes, stalls }
+        Outcome { status, reason, time_to_headers, duration: now - self.started_at, bytes, stalls }
     }
 
     /// Converts the record of a call that finished at `now` into an access log event.
@@ -148,8 +148,8 @@ impl Record {
             refused_by: self.refused_by,
             bytes_in: self.bytes_in,
             bytes_out: self.bytes_out,
-            first: self.first,
-            took: now - self.since,
+            first: self.time_to_headers,
+            took: now - self.started_at,
             upstream: self.target,
             node: None,
         }

@@ -1,6 +1,8 @@
 //! Forwards the callee's response to the caller.
 
-use super::{Action, Body, Call, Caller, Response, Stage, length, should_forward_interim};
+use super::{
+    Action, Body, Call, Caller, ResponseProgress, Stage, body_len, should_forward_interim,
+};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -23,13 +25,13 @@ impl Call {
         full: bool,
         out: &mut VecDeque<Action>,
     ) {
-        let Stage::Live(target) = self.stage else { return };
-        let came = to_u64(length(&event));
+        let Stage::InFlight(target) = self.stage else { return };
+        let came = to_u64(body_len(&event));
         self.record.bytes_out = self.record.bytes_out.saturating_add(came);
-        self.moved(came, out);
+        self.count_transferred(came, out);
         match event {
             StreamEvent::Credit(more) => {
-                let extra = self.upload.credit(more);
+                let extra = self.request_body.add_credit(more);
                 if let Some(credit) = &mut self.relay_credit {
                     credit.on_granted(more);
                     // A relay keeps no copy of the body, so any retry is now up to the entry node.
@@ -39,12 +41,12 @@ impl Call {
                 }
                 self.send(now, target, out);
             }
-            StreamEvent::Response { head, end } => self.respond(now, head, end, full, out),
+            StreamEvent::Response { head, end } => self.on_response_head(now, head, end, full, out),
             StreamEvent::Data { bytes, end } if self.caller == Caller::Node => {
                 if self.record.is_resumable {
-                    self.trail.records.get_or_insert_default().scan(&bytes);
+                    self.stats.record_reader.get_or_insert_default().scan(&bytes);
                 }
-                if let Some(event) = self.download.pass(bytes, end) {
+                if let Some(event) = self.response_body.forward(bytes, end) {
                     self.relay(event, out);
                 }
                 self.deliver(out);
@@ -52,18 +54,18 @@ impl Call {
             StreamEvent::Data { bytes, end } => {
                 out.push_back(Action::ToCaller(StreamEvent::Data { bytes, end }));
                 if end {
-                    self.response_ended(out);
+                    self.on_response_end(out);
                 }
             }
             StreamEvent::Trailers(fields) if self.caller == Caller::Node => {
-                self.download.trailers(fields);
+                self.response_body.push_trailers(fields);
                 self.deliver(out);
             }
             StreamEvent::Trailers(_) => {
                 out.push_back(Action::ToCaller(event));
-                self.response_ended(out);
+                self.on_response_end(out);
             }
-            StreamEvent::Reset(reset) => self.failed(now, target, reset, out),
+            StreamEvent::Reset(reset) => self.on_attempt_failed(now, target, reset, out),
             // A callee never sends a request: the RPC state machine rejects such a frame.
             StreamEvent::Request { .. } => {}
         }
@@ -71,11 +73,11 @@ impl Call {
 
     /// Forwards as much of the response body as the calling node's credit allows.
     pub(super) fn deliver(&mut self, out: &mut VecDeque<Action>) {
-        while let Some(event) = self.download.next() {
+        while let Some(event) = self.response_body.next() {
             self.relay(event, out);
         }
-        if self.download.is_over() {
-            self.response_ended(out);
+        if self.response_body.is_finished() {
+            self.on_response_end(out);
         }
     }
 
@@ -83,17 +85,17 @@ impl Call {
     /// amount of credit.
     #[inline]
     fn relay(&self, event: StreamEvent, out: &mut VecDeque<Action>) {
-        let taken = length(&event);
+        let taken = body_len(&event);
         out.push_back(Action::ToCaller(event));
-        if let Stage::Live(target) = self.stage
+        if let Stage::InFlight(target) = self.stage
             && taken > 0
-            && !self.download.has_ended()
+            && !self.response_body.has_ended()
         {
             out.push_back(Action::ToCallee(target, StreamEvent::Credit(taken)));
         }
     }
 
-    fn respond(
+    fn on_response_head(
         &mut self,
         now: Instant,
         head: ResponseHead,
@@ -111,44 +113,45 @@ impl Call {
             return self.fail(Reason::BadResponse, out);
         }
         self.retry_request = None;
-        self.upload.discard_replay();
+        self.request_body.discard_replay();
         if head.status.is_informational() && !switching {
-            self.response = Response::Interim;
+            self.response = ResponseProgress::Interim;
             self.return_credit(out);
-            if should_forward_interim(head.status, &mut self.continued, full) {
+            if should_forward_interim(head.status, &mut self.has_forwarded_continue, full) {
                 out.push_back(Action::ToCaller(StreamEvent::Response { head, end: false }));
             }
             return;
         }
-        self.response = Response::Begun;
+        self.response = ResponseProgress::HeadersSent;
         if switching && self.record.is_tcp() && !self.record.is_udp {
             self.record.is_resumable = Grant::read(&head.fields).is_some();
         }
         self.return_credit(out);
-        self.duplex = for_client && !self.upload.is_over() && rules::accepts_request_body(&head);
-        self.due = None;
-        self.record.respond(now, head.status);
+        self.duplex =
+            for_client && !self.request_body.is_finished() && rules::accepts_request_body(&head);
+        self.response_deadline = None;
+        self.record.record_response(now, head.status);
         self.record.is_open_ended = !self.record.is_tcp() && super::is_open_ended(&head);
-        self.trail.responded = Some(now);
+        self.stats.responded_at = Some(now);
         out.push_back(Action::ToCaller(StreamEvent::Response { head, end }));
         if self.is_upgrade_declined() {
             // The upgrade was declined, so end the request and discard data meant for the new
             // protocol.
-            self.upload.push(BytesMut::new(), true);
-            if let Stage::Live(target) = self.stage {
+            self.request_body.push(BytesMut::new(), true);
+            if let Stage::InFlight(target) = self.stage {
                 self.send(now, target, out);
             }
         }
         if end {
-            self.download = Body::new(true, None);
-            self.response_ended(out);
+            self.response_body = Body::new(true, None);
+            self.on_response_end(out);
         }
     }
 
     /// Handles the end of the response. If a client is still sending a request body that the
     /// response has rejected, cancels the rest. Otherwise the callee decides whether it needs more.
-    fn response_ended(&mut self, out: &mut VecDeque<Action>) {
-        self.response = Response::Ended;
+    fn on_response_end(&mut self, out: &mut VecDeque<Action>) {
+        self.response = ResponseProgress::Ended;
         let continues = self.caller == Caller::Node || self.duplex || self.is_upgraded();
         if !self.finish_if_complete(out) && !continues {
             self.cancel(Reason::Closed, out);

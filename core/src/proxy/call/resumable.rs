@@ -1,6 +1,6 @@
 //! How calls that carry a resumable TCP connection differ (`spec/resumption.md`).
 
-use super::retry::{Failed, reason_for_client};
+use super::retry::{AttemptFailure, reason_for_client};
 use super::{Action, Call, Caller, Stage};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -22,23 +22,23 @@ impl Call {
     pub(crate) fn count_callee_records(&mut self, now: Instant, length: usize, summary: Summary) {
         self.record.bytes_out =
             self.record.bytes_out.saturating_sub(to_u64(length - summary.payload));
-        self.trail.has_fin |= summary.fin;
+        self.stats.has_fin |= summary.fin;
         if summary.reset {
-            self.trail.reset_attempt(now, Reason::ServiceReset);
+            self.stats.reset_attempt(now, Reason::ServiceReset);
         }
     }
 
     /// Returns whether the connection of a relayed call can resume through another node, or its
     /// next datagram can start a flow there.
-    pub(crate) fn can_move(&self) -> bool {
+    pub(crate) fn can_migrate(&self) -> bool {
         self.record.is_open_flow()
             || self.record.is_resumable
-                && self.trail.records.as_ref().is_none_or(|it| !it.is_pinned())
+                && self.stats.record_reader.as_ref().is_none_or(|it| !it.is_pinned())
     }
 
     /// Refines the `reason` for which an attempt to resume has found no further target.
-    pub(super) fn search_failure(&self, reason: Reason) -> Reason {
-        if !self.record.resumes || reason == Reason::Draining {
+    pub(super) fn resume_failure_reason(&self, reason: Reason) -> Reason {
+        if !self.record.is_resumption || reason == Reason::Draining {
             return reason;
         }
         let has_successor = self.refused_at.iter().any(|it| it.failure == Failure::Stale);
@@ -48,11 +48,15 @@ impl Call {
     /// Handles a target that has not resumed the connection. Each target is tried once, until the
     /// agent that issued the ticket decides.
     #[cold]
-    pub(super) fn continue_search(&mut self, failed: Failed, out: &mut VecDeque<Action>) {
-        let Failed { target, reset } = failed;
+    pub(super) fn try_next_resume_target(
+        &mut self,
+        failed: AttemptFailure,
+        out: &mut VecDeque<Action>,
+    ) {
+        let AttemptFailure { target, reset } = failed;
         let is_decided =
             ResumeReason::Gone.matches(reset.reason) || reset.reason == Reason::Forbidden;
-        self.leave(out);
+        self.release_target(out);
         if let Some((endpoint, head)) = self.retry_request.take().filter(|_| !is_decided) {
             let failure = if ResumeReason::Replaced.matches(reset.reason) {
                 Failure::Stale
@@ -61,11 +65,11 @@ impl Call {
             };
             let tried = FailedAttempt { place: target, failure };
             self.refused_at.push(tried);
-            self.stage = Stage::Seeking(None);
-            let end = self.upload.restart();
-            out.push_back(Action::Route { endpoint, tried: Some(tried), head, end });
+            self.stage = Stage::Routing(None);
+            let end = self.request_body.restart();
+            out.push_back(Action::Route { endpoint, failed_attempt: Some(tried), head, end });
         } else if self.caller == Caller::Node {
-            out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Over(false)]);
+            out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Finished(false)]);
         } else {
             self.fail(reset.reason, out);
         }
@@ -73,12 +77,12 @@ impl Call {
 
     /// Passes a reset to the forwarder unchanged, because its reason decides about resuming.
     #[cold]
-    pub(super) fn pass_reset(&mut self, reset: Reset, out: &mut VecDeque<Action>) {
+    pub(super) fn forward_reset(&mut self, reset: Reset, out: &mut VecDeque<Action>) {
         let is_ordinary = ResumeReason::Moved.matches(reset.reason)
             || matches!(reset.reason, Reason::Canceled | Reason::ServiceReset);
         self.record.reason =
             Some(if is_ordinary { reset.reason } else { reason_for_client(reset.reason, true) });
-        self.leave(out);
+        self.release_target(out);
         out.push_back(Action::ToCaller(StreamEvent::Reset(reset)));
     }
 }

@@ -1,6 +1,6 @@
 //! Decides whether to retry a failed call, and otherwise which error to return to the client.
 
-use super::{Action, Call, Caller, Response, Stage};
+use super::{Action, Call, Caller, ResponseProgress, Stage};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -10,12 +10,12 @@ use crate::routing::{FailedAttempt, Failure, HEADER, Target};
 
 /// A failed attempt: the target and the reset that ended the call there.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Failed {
+pub(super) struct AttemptFailure {
     pub(super) target: Target,
     pub(super) reset: Reset,
 }
 
-impl Failed {
+impl AttemptFailure {
     /// Returns `true` if the target explicitly refused the call before starting it.
     fn is_refusal(self) -> bool {
         !self.reset.started && !self.is_lost()
@@ -27,7 +27,7 @@ impl Failed {
 
     /// Converts this failure into the record that load balancing uses to choose a target for the
     /// retry. `started` indicates that part of the request may have reached a service.
-    fn tried(self, caller: Caller, started: bool) -> FailedAttempt {
+    fn to_failed_attempt(self, caller: Caller, started: bool) -> FailedAttempt {
         let Self { target, reset: Reset { reason, .. } } = self;
         let failure = if caller == Caller::Node {
             Failure::Lost
@@ -60,7 +60,7 @@ impl Failed {
 
 impl Call {
     /// Handles a reset from the callee by retrying the call or reporting the failure to the caller.
-    pub(super) fn failed(
+    pub(super) fn on_attempt_failed(
         &mut self,
         now: Instant,
         target: Target,
@@ -68,40 +68,47 @@ impl Call {
         out: &mut VecDeque<Action>,
     ) {
         self.started |= reset.started;
-        self.trail.reset_attempt(now, reset.reason);
-        let failed = Failed { target, reset };
-        if self.record.resumes && self.response == Response::None {
-            return self.continue_search(failed, out);
+        self.stats.reset_attempt(now, reset.reason);
+        let failed = AttemptFailure { target, reset };
+        if self.record.is_resumption && self.response == ResponseProgress::None {
+            return self.try_next_resume_target(failed, out);
         } else if self.record.is_resumable && self.caller != Caller::Node {
-            return self.pass_reset(reset, out);
+            return self.forward_reset(reset, out);
         }
         let retry_request = if self.may_retry(failed) { self.retry_request.take() } else { None };
-        let tried = match self.holder {
+        let tried = match self.bypassed_node {
             Some(holder) => failed.tried_on_substitute(holder),
-            None => failed.tried(self.caller, self.started),
+            None => failed.to_failed_attempt(self.caller, self.started),
         };
         let avoided = matches!(reset.reason, Reason::ServiceUnreachable | Reason::Paused);
-        out.extend(avoided.then_some(Action::Avoid(target)));
+        out.extend(avoided.then_some(Action::AvoidTarget(target)));
         let refused =
             avoided || reset.reason == Reason::RouteUnreachable || tried.failure == Failure::Stale;
         self.refused_at.extend(refused.then_some(FailedAttempt { place: target, ..tried }));
-        self.leave(out);
+        self.release_target(out);
         if let Some((endpoint, mut head)) = retry_request {
             // Remove the endpoint header that was added for another node: the next target may be a
             // local tunnel.
             head.fields.retain_by_name(|name| name != HEADER.as_bytes());
-            if self.holder.is_none() || reset.started {
+            if self.bypassed_node.is_none() || reset.started {
                 self.refusals += u8::from(failed.is_refusal());
                 self.retried_after_loss |= !failed.is_refusal();
             }
-            let end = self.upload.restart();
-            self.stage = Stage::Seeking(Some(failed));
+            let end = self.request_body.restart();
+            self.stage = Stage::Routing(Some(failed));
             self.await_response(now);
-            return out.push_back(Action::Route { endpoint, tried: Some(tried), head, end });
+            return out.push_back(Action::Route {
+                endpoint,
+                failed_attempt: Some(tried),
+                head,
+                end,
+            });
         }
         if self.caller != Caller::Node {
             // A client must notice if a body that the service has accepted cannot be delivered.
-            if self.response < Response::Ended || self.duplex && reset.reason != Reason::Closed {
+            if self.response < ResponseProgress::Ended
+                || self.duplex && reset.reason != Reason::Closed
+            {
                 let passes = reset.reason == Reason::ServiceReset && self.is_upgraded();
                 let mapped = reason_for_client(reset.reason, self.started);
                 self.fail(if passes { reset.reason } else { mapped }, out);
@@ -112,11 +119,11 @@ impl Call {
             }
             return;
         }
-        let whole = self.download.has_ended();
-        if whole && !self.download.is_over() && reset.reason == Reason::Closed {
+        let whole = self.response_body.has_ended();
+        if whole && !self.response_body.is_finished() && reset.reason == Reason::Closed {
             self.stop_sending = Some(reset);
         } else {
-            out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Over(whole)]);
+            out.extend([Action::ToCaller(StreamEvent::Reset(reset)), Action::Finished(whole)]);
         }
     }
 
@@ -125,7 +132,7 @@ impl Call {
     /// A retry requires that no response has been seen, that the request body can be replayed, and
     /// that the request is idempotent or never started. A refused call is retried up to
     /// [`REFUSALS_MAX`] times, and a lost call only once.
-    fn may_retry(&self, failed: Failed) -> bool {
+    fn may_retry(&self, failed: AttemptFailure) -> bool {
         let idempotent = self.caller != Caller::Node && self.record.is_idempotent();
         let harmless = !self.started || idempotent;
         let left = if failed.is_refusal() {
@@ -133,16 +140,16 @@ impl Call {
         } else {
             !self.retried_after_loss
         };
-        let live = matches!(self.stage, Stage::Live(_));
-        let replayable = self.upload.can_replay() && self.response == Response::None;
+        let live = matches!(self.stage, Stage::InFlight(_));
+        let replayable = self.request_body.can_replay() && self.response == ResponseProgress::None;
         live && harmless && left && replayable
     }
 
     /// If the call is being retried because a substitute was lost, returns the node that it
     /// bypassed. The fault may lie with the agent, that node, or the substitute alone.
     pub(crate) fn holder_of_lost_substitute(&self) -> Option<InstanceId> {
-        self.holder
-            .filter(|_| matches!(self.stage, Stage::Seeking(Some(failed)) if failed.is_cut_off()))
+        self.bypassed_node
+            .filter(|_| matches!(self.stage, Stage::Routing(Some(failed)) if failed.is_cut_off()))
     }
 }
 

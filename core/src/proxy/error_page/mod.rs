@@ -7,7 +7,7 @@ pub use template::{ErrorPage, InvalidTemplate, escape_html};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{Fields, ResponseHead, elements};
-use crate::proxy::answer::Reply;
+use crate::proxy::local_response::Reply;
 use core::fmt::Display;
 
 /// Returns whether a browser will display the response to a request as a page.
@@ -54,7 +54,7 @@ pub(crate) fn respond(
         head.fields.get("www-authenticate").is_some_and(|value| value.starts_with(b"Basic"));
     let (title, message) = match explain(reason, wants_password) {
         Some((title, message)) => (title, message.into()),
-        None => (head.status.canonical_reason().unwrap_or("Error"), sentence(why)),
+        None => (head.status.canonical_reason().unwrap_or("Error"), to_sentence(why)),
     };
     render(page, head, reason, &Text { title, message: &message, html }, request_id)
 }
@@ -88,7 +88,7 @@ pub(crate) fn render(
 
 /// Keeps a cache from serving a JSON error response to a browser. Other statuses than these are not
 /// cacheable by default (RFC 9110, section 15.1).
-pub(crate) fn mark_json(head: &mut ResponseHead) {
+pub(crate) fn add_vary_header(head: &mut ResponseHead) {
     if matches!(head.status.as_u16(), 404 | 405 | 501) {
         head.fields.set(b"Vary", VARY);
     }
@@ -138,7 +138,7 @@ fn explain(reason: Reason, wants_password: bool) -> Option<(&'static str, &'stat
 }
 
 /// Capitalizes an error message and ends it with a period.
-pub(crate) fn sentence(why: &dyn Display) -> String {
+pub(crate) fn to_sentence(why: &dyn Display) -> String {
     let mut text = format!("{why}.");
     if let Some(first) = text.get_mut(..1) {
         first.make_ascii_uppercase();

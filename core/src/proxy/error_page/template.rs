@@ -23,7 +23,10 @@ pub enum InvalidTemplate {
     #[error("the file has more than {PLACEHOLDERS_MAX} placeholders")]
     TooManyPlaceholders,
     /// The line with this number, counted from 1, has a placeholder with this unknown name.
-    #[error("line {0}: unknown placeholder {{{{{1}}}}}; expected one of {names}", names = NAMES.join(", "))]
+    #[error(
+        "line {0}: unknown placeholder {{{{{1}}}}}; expected one of {names}",
+        names = PLACEHOLDER_NAMES.join(", ")
+    )]
     UnknownPlaceholder(usize, String),
 }
 
@@ -42,7 +45,7 @@ impl ErrorPage {
         let (mut rest, mut line, mut count) = (text, 1, 0);
         while let Some((before, name, after)) = split_at_placeholder(rest) {
             line += before.matches('\n').count();
-            if !NAMES.contains(&name) {
+            if !PLACEHOLDER_NAMES.contains(&name) {
                 return Err(InvalidTemplate::UnknownPlaceholder(line, name.into()));
             }
             (rest, count) = (after, count + 1);
@@ -53,19 +56,26 @@ impl ErrorPage {
         Ok(Self(Cow::Owned(text.into())))
     }
 
-    /// Replaces each placeholder with its escaped value. `values` are in the order of `NAMES`.
-    pub(crate) fn render(&self, values: [&dyn Display; NAMES.len()]) -> String {
+    /// Replaces each placeholder with its escaped value. `values` are in the order of
+    /// `PLACEHOLDER_NAMES`.
+    pub(crate) fn render(&self, values: [&dyn Display; PLACEHOLDER_NAMES.len()]) -> String {
         self.render_with(values, "")
     }
 
     /// Like [`render`](Self::render), but `html` follows the message unescaped.
-    pub(super) fn render_with(&self, values: [&dyn Display; NAMES.len()], html: &str) -> String {
+    pub(super) fn render_with(
+        &self,
+        values: [&dyn Display; PLACEHOLDER_NAMES.len()],
+        html: &str,
+    ) -> String {
         let (mut page, mut rest) = (String::with_capacity(self.0.len() + 256), &*self.0);
         while let Some((before, name, after)) = split_at_placeholder(rest) {
             page.push_str(before);
-            for (_, value) in NAMES.iter().zip(values).filter(|(known, _)| **known == name) {
+            for (_, value) in
+                PLACEHOLDER_NAMES.iter().zip(values).filter(|(known, _)| **known == name)
+            {
                 // Writing to a string cannot fail.
-                let _ = write!(Escaping(&mut page), "{value}");
+                let _ = write!(HtmlEscaper(&mut page), "{value}");
             }
             if name == "message" {
                 page.push_str(html);
@@ -99,14 +109,14 @@ fn split_at_placeholder(text: &str) -> Option<(&str, &str, &str)> {
 pub fn escape_html(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     // Writing to a string cannot fail.
-    let _ = Escaping(&mut escaped).write_str(text);
+    let _ = HtmlEscaper(&mut escaped).write_str(text);
     escaped
 }
 
 /// Appends HTML-escaped text to a string.
-struct Escaping<'a>(&'a mut String);
+struct HtmlEscaper<'a>(&'a mut String);
 
-impl fmt::Write for Escaping<'_> {
+impl fmt::Write for HtmlEscaper<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         for character in text.chars() {
             match character {
@@ -123,7 +133,7 @@ impl fmt::Write for Escaping<'_> {
 }
 
 /// The names of the placeholders.
-const NAMES: [&str; 5] = ["status", "code", "title", "message", "request_id"];
+const PLACEHOLDER_NAMES: [&str; 5] = ["status", "code", "title", "message", "request_id"];
 /// The maximum number of placeholders in a template, which bounds the size of a rendered page.
 const PLACEHOLDERS_MAX: usize = 64;
 

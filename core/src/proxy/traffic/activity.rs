@@ -2,7 +2,7 @@
 
 use super::cause::SLOW_REMEDY;
 use super::series::Series;
-use super::{Cause, Counts, STEP_SECONDS, Sparse};
+use super::{Cause, Counts, STEP_SECONDS, SparseCounts};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use serde::{Deserialize, Serialize};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct Activity {
-    pub(crate) counts: Sparse,
+    pub(crate) counts: SparseCounts,
     /// The number of requests in the current step and the one before.
     pub(crate) current: u64,
     /// The number of calls in progress.
@@ -20,7 +20,7 @@ pub(crate) struct Activity {
     waiting: u64,
     /// The outcomes of the latest requests. A diagnosis from the whole window would be slow to
     /// notice both a failure and a recovery.
-    latest: Sparse,
+    latest: SparseCounts,
     /// How many steps ago the last request was counted.
     age: u64,
 }
@@ -131,8 +131,8 @@ impl Activity {
         let when = if minutes > 0 { format!(", {minutes}m ago") } else { String::new() };
         let mut diagnosis = match state {
             State::Idle | State::Ok => return None,
-            State::Offline => Diagnosis::of(Cause::Pico(Reason::NoUpstream)),
-            State::Failing => Diagnosis::of(latest.main_error()?),
+            State::Offline => Diagnosis::from_cause(Cause::Pico(Reason::NoUpstream)),
+            State::Failing => Diagnosis::from_cause(latest.main_error()?),
             State::Slow => Diagnosis::slow(slow),
             State::Unhealthy => Diagnosis {
                 cause: "unavailable",
@@ -181,7 +181,7 @@ impl State {
 }
 
 impl Diagnosis {
-    pub(super) fn of(cause: Cause) -> Self {
+    pub(super) fn from_cause(cause: Cause) -> Self {
         Self { cause: cause.code(), text: cause.describe(), remedy: cause.remedy() }
     }
 

@@ -15,11 +15,11 @@ pub struct Counts([u64; LEN]);
 
 /// The nonzero counters of a [`Counts`] with their indexes, as nodes exchange them.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Sparse(Vec<(u8, u64)>);
+pub(crate) struct SparseCounts(Vec<(u8, u64)>);
 
 impl Counts {
     /// Adds one sample.
-    pub(super) fn count(&mut self, sample: &Sample) {
+    pub(super) fn add_sample(&mut self, sample: &Sample) {
         self.increase(REQUESTS, sample.request.into());
         self.increase(BYTES_IN, sample.bytes.0);
         self.increase(BYTES_OUT, sample.bytes.1);
@@ -28,7 +28,10 @@ impl Counts {
         if let Some(micros) = sample.latency.map(u64::from) {
             self.increase(LATENCY_SUM, micros);
             self.increase(LATENCY_MAX, micros);
-            self.increase(BUCKETS + BOUNDS.partition_point(|bound| *bound < micros), 1);
+            self.increase(
+                FIRST_BUCKET_INDEX + LATENCY_BUCKET_BOUNDS.partition_point(|bound| *bound < micros),
+                1,
+            );
         }
         if let Some(cause) = sample.cause {
             self.increase(index(cause), 1);
@@ -78,7 +81,8 @@ impl Counts {
 
     /// Returns the number of latencies up to `limit`. It is exact if `limit` is a bucket boundary.
     pub fn samples_up_to(&self, limit: Duration) -> u64 {
-        let count = BOUNDS.partition_point(|bound| Duration::from_micros(*bound) <= limit);
+        let count =
+            LATENCY_BUCKET_BOUNDS.partition_point(|bound| Duration::from_micros(*bound) <= limit);
         self.buckets().take(count).fold(0, u64::saturating_add)
     }
 
@@ -116,7 +120,9 @@ impl Counts {
     pub(crate) fn percentile(&self, percent: u64) -> Option<u64> {
         let mut rank = self.samples().saturating_mul(percent).div_ceil(100).max(1);
         let (max, mut lower) = (self.get(LATENCY_MAX), 0);
-        for (count, upper) in self.buckets().zip(BOUNDS.into_iter().chain([u64::MAX])) {
+        for (count, upper) in
+            self.buckets().zip(LATENCY_BUCKET_BOUNDS.into_iter().chain([u64::MAX]))
+        {
             let upper = upper.min(max);
             if rank <= count {
                 return Some(lower + (upper - lower).saturating_mul(rank) / count);
@@ -130,17 +136,17 @@ impl Counts {
         self.nonzero().next().is_none()
     }
 
-    pub(super) fn to_sparse(&self) -> Sparse {
+    pub(super) fn to_sparse(&self) -> SparseCounts {
         let pair = |(at, value)| Some((u8::try_from(at).ok()?, value));
-        Sparse(self.nonzero().filter_map(pair).collect())
+        SparseCounts(self.nonzero().filter_map(pair).collect())
     }
 
     /// Returns only the counters that a diagnosis needs, with all latency buckets combined.
-    pub(super) fn to_outline(&self) -> Sparse {
+    pub(super) fn to_outline(&self) -> SparseCounts {
         let mut outline = Self::default();
         outline.increase(REQUESTS, self.requests());
         outline.increase(SLOW, self.slow());
-        outline.increase(BUCKETS, self.samples());
+        outline.increase(FIRST_BUCKET_INDEX, self.samples());
         for (cause, count) in self.causes().filter(|(cause, _)| cause.is_error()) {
             outline.increase(index(cause), count);
         }
@@ -164,13 +170,13 @@ impl Counts {
     }
 
     fn buckets(&self) -> impl Iterator<Item = u64> {
-        self.0.iter().skip(BUCKETS).take(BOUNDS.len() + 1).copied()
+        self.0.iter().skip(FIRST_BUCKET_INDEX).take(LATENCY_BUCKET_BOUNDS.len() + 1).copied()
     }
 
     fn causes(&self) -> impl Iterator<Item = (Cause, u64)> {
         let own = [Cause::Service5xx, Cause::StreamReset].map(|one| (one, self.get(index(one))));
         let reasons = Reason::ALL.iter().map(|reason| Cause::Pico(*reason));
-        let reasons = reasons.zip(self.0.iter().skip(REASONS).copied());
+        let reasons = reasons.zip(self.0.iter().skip(FIRST_REASON_INDEX).copied());
         own.into_iter().chain(reasons).filter(|(_, count)| *count > 0)
     }
 
@@ -192,7 +198,7 @@ impl fmt::Debug for Counts {
     }
 }
 
-impl Sparse {
+impl SparseCounts {
     /// Adds the counters of other requests.
     pub(crate) fn add(&mut self, other: &Self) {
         let mut sum = self.counts();
@@ -215,7 +221,7 @@ fn index(cause: Cause) -> usize {
     match cause {
         Cause::Service5xx => SERVICE_5XX,
         Cause::StreamReset => STREAM_RESET,
-        Cause::Pico(reason) => REASONS + usize::from(reason.codes().rpc),
+        Cause::Pico(reason) => FIRST_REASON_INDEX + usize::from(reason.codes().rpc),
     }
 }
 
@@ -229,15 +235,15 @@ const LATENCY_MAX: usize = 6;
 const SERVICE_5XX: usize = 7;
 const STREAM_RESET: usize = 8;
 /// The index of the first latency bucket.
-const BUCKETS: usize = 11;
+const FIRST_BUCKET_INDEX: usize = 11;
 /// The index of the reason with RPC code 0.
-const REASONS: usize = BUCKETS + BOUNDS.len() + 1;
-const LEN: usize = REASONS + Reason::ALL.len();
+const FIRST_REASON_INDEX: usize = FIRST_BUCKET_INDEX + LATENCY_BUCKET_BOUNDS.len() + 1;
+const LEN: usize = FIRST_REASON_INDEX + Reason::ALL.len();
 
 /// The upper bounds of the latency buckets, in microseconds: ten for each power of ten. They include
 /// the usual bounds of Prometheus histograms. A last bucket has no bound.
 #[rustfmt::skip]
-const BOUNDS: [u64; 60] = [
+const LATENCY_BUCKET_BOUNDS: [u64; 60] = [
     100, 125, 150, 200, 250, 300, 400, 500, 600, 800,
     1_000, 1_250, 1_500, 2_000, 2_500, 3_000, 4_000, 5_000, 6_000, 8_000,
     10_000, 12_500, 15_000, 20_000, 25_000, 30_000, 40_000, 50_000, 60_000, 80_000,
@@ -255,7 +261,11 @@ mod tests {
     fn with_latencies(all: impl IntoIterator<Item = u32>) -> Counts {
         let mut counts = Counts::default();
         for micros in all {
-            counts.count(&Sample { request: true, latency: Some(micros), ..Sample::default() });
+            counts.add_sample(&Sample {
+                request: true,
+                latency: Some(micros),
+                ..Sample::default()
+            });
         }
         counts
     }
@@ -276,7 +286,7 @@ mod tests {
     fn counters_merge_identically_in_binary_and_sparse_form() {
         let (mut one, other) = (with_latencies([5, 70_000]), with_latencies([900]));
         for reason in Reason::ALL {
-            one.count(&Sample { cause: Some(Cause::Pico(reason)), ..Sample::default() });
+            one.add_sample(&Sample { cause: Some(Cause::Pico(reason)), ..Sample::default() });
         }
         let (mut bytes, mut sparse, mut decoded) = (Vec::new(), one.to_sparse(), other.clone());
         one.encode(&mut bytes);
@@ -290,7 +300,7 @@ mod tests {
     #[test]
     fn extreme_counters_from_a_peer_do_not_panic() {
         for value in [1, u64::MAX] {
-            let mut sparse = Sparse((0..=u8::MAX).map(|at| (at, value)).collect());
+            let mut sparse = SparseCounts((0..=u8::MAX).map(|at| (at, value)).collect());
             sparse.add(&sparse.clone());
             let counts = sparse.counts();
             assert!(counts.percentile(99).is_some() && counts.errors() > 0);

@@ -10,22 +10,22 @@ use crate::routing::RouteKey;
 /// An endpoint keeps its label until it has been idle for an hour. Labels that followed a ranking
 /// would create new time series at every change of rank.
 #[derive(Debug, Default)]
-pub(super) struct Labeled {
+pub(super) struct LabeledCounters {
     /// The maximum number of labels. 0 disables the metrics.
     pub(super) limit: usize,
     /// The last active step and the counters of each labeled endpoint.
     endpoints: SortedMap<RouteKey, (u64, Box<Counts>)>,
-    others: Box<Counts>,
+    unlabeled: Box<Counts>,
 }
 
-impl Labeled {
+impl LabeledCounters {
     pub(super) fn add(&mut self, endpoint: &RouteKey, step: u64, counts: &Counts) {
         if self.endpoints.len() < self.limit || self.endpoints.contains_key(endpoint) {
             let (active, sum) = self.endpoints.entry(endpoint.clone()).or_default();
             *active = step;
             sum.add(counts);
         } else if self.limit > 0 {
-            self.others.add(counts);
+            self.unlabeled.add(counts);
         }
     }
 
@@ -37,7 +37,7 @@ impl Labeled {
     /// Returns the counters by endpoint. `None` stands for the endpoints without a label.
     pub(super) fn snapshot(&self) -> Vec<(Option<RouteKey>, Counts)> {
         let own = self.endpoints.iter().map(|(id, (_, counts))| (Some(id.clone()), &**counts));
-        let others = (self.limit > 0).then_some((None, &*self.others));
+        let others = (self.limit > 0).then_some((None, &*self.unlabeled));
         own.chain(others).map(|(id, counts)| (id, counts.clone())).collect()
     }
 

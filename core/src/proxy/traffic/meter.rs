@@ -15,7 +15,7 @@ pub(crate) struct Meter {
     /// The number of traces in `readings`.
     traces: usize,
     /// The end of the current reporting interval, if a request was in flight during it.
-    due: Option<Instant>,
+    report_at: Option<Instant>,
 }
 
 /// The readings that a worker sends to the control plane.
@@ -35,8 +35,8 @@ pub(super) struct Reading {
     pub(super) since: Instant,
     pub(super) counts: Counts,
     pub(super) usage: Totals,
-    pub(super) open: i32,
-    pub(super) waiting: i32,
+    pub(super) open_delta: i32,
+    pub(super) overdue_delta: i32,
     /// The latest traces of failed or slow requests, and of rejected requests.
     pub(super) traces: [VecDeque<Trace>; 2],
 }
@@ -56,9 +56,9 @@ impl Meter {
     /// appear to fluctuate.
     #[inline]
     pub(crate) fn schedule(&mut self, now: Instant) {
-        if self.due.is_none() {
+        if self.report_at.is_none() {
             let end = (now.as_nanos() / INTERVAL_NANOS + 1).saturating_mul(INTERVAL_NANOS);
-            self.due = Some(Instant::from_nanos(end));
+            self.report_at = Some(Instant::from_nanos(end));
         }
     }
 
@@ -77,10 +77,10 @@ impl Meter {
         });
         let reading = self.readings.get_mut(at).expect("the index holds positions of readings");
         reading.routed |= sample.routed;
-        reading.counts.count(&sample);
+        reading.counts.add_sample(&sample);
         reading.usage.count(&sample);
-        reading.open += i32::from(sample.open);
-        reading.waiting += i32::from(sample.waiting);
+        reading.open_delta += i32::from(sample.open_delta);
+        reading.overdue_delta += i32::from(sample.overdue_delta);
         if let Some(trace) = sample.trace {
             let [failed, rejected] = &mut reading.traces;
             let traces = if trace.is_rejection() { rejected } else { failed };
@@ -97,9 +97,9 @@ impl Meter {
 
     /// Takes the readings, if there are any.
     pub(crate) fn take(&mut self, now: Instant) -> Option<Batch> {
-        let last = self.due.map(|due| Instant::from_nanos(due.as_nanos() - 1));
+        let last = self.report_at.map(|due| Instant::from_nanos(due.as_nanos() - 1));
         let at = last.map_or(now, |last| last.min(now));
-        self.due.take_if(|due| *due <= now);
+        self.report_at.take_if(|due| *due <= now);
         self.index.clear();
         self.traces = 0;
         let readings = core::mem::take(&mut self.readings);
@@ -108,7 +108,7 @@ impl Meter {
 
     /// Returns when the readings must be taken.
     pub(crate) const fn deadline(&self) -> Option<Instant> {
-        self.due
+        self.report_at
     }
 }
 

@@ -17,9 +17,9 @@ mod traces;
 pub(crate) use activity::{Activity, Diagnosis, State};
 pub(crate) use cause::Cause;
 pub use counts::Counts;
-pub(crate) use counts::Sparse;
+pub(crate) use counts::SparseCounts;
 pub(crate) use meter::{Batch, Meter};
-pub(crate) use store::{Rank, Store};
+pub(crate) use store::{SortKey, Store};
 pub(crate) use totals::Billing;
 pub use totals::Totals;
 pub(crate) use traces::{Attempt, Path, Trace};
@@ -46,9 +46,9 @@ pub(crate) struct Sample {
     pub(crate) bytes: (u64, u64),
     pub(crate) billing: Billing,
     /// The change in the number of open calls.
-    pub(crate) open: i8,
+    pub(crate) open_delta: i8,
     /// The change in the number of calls whose response is overdue.
-    pub(crate) waiting: i8,
+    pub(crate) overdue_delta: i8,
     pub(crate) trace: Option<Box<Trace>>,
 }
 

@@ -12,7 +12,7 @@ use crate::basics::varint::{self, Cursor, to_u64};
 pub(super) struct Series {
     bytes: Vec<u8>,
     /// The offset of the newest step in `bytes`.
-    last: usize,
+    newest_offset: usize,
 }
 
 impl Series {
@@ -23,11 +23,11 @@ impl Series {
             Some((newest, bytes)) if newest >= step => {
                 sum.add_encoded(bytes);
                 step = newest;
-                self.bytes.truncate(self.last);
+                self.bytes.truncate(self.newest_offset);
             }
             Some(_) | None => {
                 self.expire(step);
-                self.last = self.bytes.len();
+                self.newest_offset = self.bytes.len();
             }
         }
         let mut encoded = Vec::with_capacity(64);
@@ -48,8 +48,8 @@ impl Series {
     }
 
     /// Removes the oldest steps until at most `size` bytes remain, or only one step.
-    pub(super) fn shorten(&mut self, size: usize) {
-        let size = size.max(self.bytes.len() - self.last);
+    pub(super) fn trim_to_size(&mut self, size: usize) {
+        let size = size.max(self.bytes.len() - self.newest_offset);
         self.remove_while(|_, left| left > size);
     }
 
@@ -69,7 +69,7 @@ impl Series {
     }
 
     fn newest(&self) -> Option<(u64, &[u8])> {
-        read(&mut Cursor::new(self.bytes.get(self.last..)?))
+        read(&mut Cursor::new(self.bytes.get(self.newest_offset..)?))
     }
 
     /// Removes steps from the front. `is_removed` receives a step, and the size from there on.
@@ -83,7 +83,7 @@ impl Series {
         if removed > 0 {
             self.bytes.drain(..removed);
             self.bytes.shrink_to(left + left / 8);
-            self.last = self.last.saturating_sub(removed);
+            self.newest_offset = self.newest_offset.saturating_sub(removed);
         }
     }
 }

@@ -1,10 +1,10 @@
 //! The traffic that has entered the cluster at one node.
 
-use super::labeled::Labeled;
+use super::labeled::LabeledCounters;
 use super::meter::{INTERVAL_SECONDS, Reading};
 use super::series::Series;
 use super::traces::Traces;
-use super::{Activity, Batch, Counts, STEP_SECONDS, STEPS, Sparse, Trace};
+use super::{Activity, Batch, Counts, STEP_SECONDS, STEPS, SparseCounts, Trace};
 use crate::basics::occupancy::Occupancy;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
@@ -27,13 +27,13 @@ pub(crate) struct Store {
     /// The requests that named no known endpoint.
     unknown: Series,
     /// The endpoints that recently lost their last upstream: the newer and the older generation.
-    departed: [SortedSet<RouteKey>; 2],
+    recently_offline: [SortedSet<RouteKey>; 2],
     /// When the traffic of each deleted tenant was erased, and whether a new tenant has its name.
     erased: SortedMap<String, (Instant, bool)>,
-    labeled: Labeled,
+    labeled: LabeledCounters,
     traces: Traces,
     /// The seconds to add to the monotonic clock so that steps start with those of other nodes.
-    phase: Option<u64>,
+    step_offset: Option<u64>,
     /// When to expire old data next, and the endpoint after which to continue.
     cleanup: Option<(Instant, Option<RouteKey>)>,
 }
@@ -42,9 +42,9 @@ pub(crate) struct Store {
 struct Entry {
     series: Series,
     /// The last step with traffic.
-    active: u64,
-    open: u32,
-    waiting: u32,
+    last_active_step: u64,
+    open_calls: u32,
+    overdue_calls: u32,
     scores: Scores,
 }
 
@@ -61,7 +61,7 @@ struct Scores {
 
 /// An order of endpoints.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Rank {
+pub(crate) enum SortKey {
     State,
     Requests,
     Errors,
@@ -79,7 +79,7 @@ impl Store {
     pub(crate) fn align(&mut self, now: Instant, unix_time: UnixTime) {
         let phase =
             (unix_time.as_unix() + STEP_SECONDS - seconds(now) % STEP_SECONDS) % STEP_SECONDS;
-        self.phase.get_or_insert(phase - phase % INTERVAL_SECONDS);
+        self.step_offset.get_or_insert(phase - phase % INTERVAL_SECONDS);
     }
 
     /// Remembers an endpoint that has lost its last upstream, so that requests for it are not taken
@@ -91,8 +91,8 @@ impl Store {
         if self.erased.get(endpoint.id.tenant_name()).is_some_and(|(_, is_reused)| !is_reused) {
             return self.remove(endpoint);
         }
-        let [newer, older] = &mut self.departed;
-        if newer.len() >= DEPARTED_MAX {
+        let [newer, older] = &mut self.recently_offline;
+        if newer.len() >= RECENTLY_OFFLINE_MAX {
             *older = core::mem::take(newer);
         }
         newer.insert(endpoint.clone());
@@ -100,15 +100,15 @@ impl Store {
 
     /// Forgets the traffic of a tenant that was deleted, or whose name `is_reused` by a new tenant.
     pub(crate) fn erase(&mut self, now: Instant, name: &str, is_reused: bool) {
-        let tenant = TenantFilter::of(name);
+        let tenant = TenantFilter::for_tenant(name);
         let owned: Vec<_> = tenant
-            .entries(&self.endpoints, RouteKey::all, |key| &key.id)
+            .entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id)
             .map(|(key, _)| key.clone())
             .collect();
         for endpoint in &owned {
             self.remove(endpoint);
         }
-        for generation in &mut self.departed {
+        for generation in &mut self.recently_offline {
             generation.retain(|key| !tenant.includes(&key.id));
         }
         self.traces.erase(|key| tenant.includes(&key.id));
@@ -128,7 +128,7 @@ impl Store {
         let Some(key) = &reading.endpoint else { return false };
         self.erased.get(key.id.tenant_name()).is_some_and(|(at, is_reused)| {
             reading.since <= *at
-                || reading.traces.iter().flatten().any(|trace| trace.began <= *at)
+                || reading.traces.iter().flatten().any(|trace| trace.started_at <= *at)
                 || !is_reused && reading.routed && routes.upstreams(key).is_empty()
         })
     }
@@ -142,7 +142,7 @@ impl Store {
                 reading.routed
                     || !routes.upstreams(key).is_empty()
                     || self.endpoints.contains_key(key)
-                    || self.departed.iter().any(|generation| generation.contains(key))
+                    || self.recently_offline.iter().any(|generation| generation.contains(key))
             };
             let endpoint = reading.endpoint.clone().filter(is_known);
             let is_erased = self.is_erased(&reading, routes);
@@ -154,7 +154,7 @@ impl Store {
             }
             if let Some(endpoint) = endpoint {
                 total.counts.add(&reading.counts);
-                total.open += reading.open;
+                total.open_delta += reading.open_delta;
                 self.labeled.add(&endpoint, step, &reading.counts);
                 if !is_erased {
                     self.add_to_endpoint(endpoint, step, &reading);
@@ -174,7 +174,7 @@ impl Store {
         let tenant = endpoint.id.tenant_name();
         if !self.endpoints.contains_key(&endpoint) {
             if self.endpoints.len() >= ENDPOINTS_MAX {
-                let Some(victim) = self.victim_for(tenant) else { return };
+                let Some(victim) = self.eviction_candidate(tenant) else { return };
                 self.remove(&victim);
             }
             self.tenants.add(tenant, 1);
@@ -184,17 +184,18 @@ impl Store {
         self.series_bytes -= entry.series.size();
         entry.add(step, reading);
         if self.series_bytes > SERIES_MAX_BYTES {
-            entry.series.shorten(share);
+            entry.series.trim_to_size(share);
         }
         self.series_bytes += entry.series.size();
     }
 
     /// Returns an endpoint of the tenant with the most entries, if it has more than `tenant` would.
-    fn victim_for(&self, tenant: &str) -> Option<RouteKey> {
-        let largest =
-            TenantFilter::of(self.tenants.largest_above(self.tenants.amount_of(tenant) + 1)?);
+    fn eviction_candidate(&self, tenant: &str) -> Option<RouteKey> {
+        let largest = TenantFilter::for_tenant(
+            self.tenants.largest_above(self.tenants.amount_of(tenant) + 1)?,
+        );
         largest
-            .entries(&self.endpoints, RouteKey::all, |key| &key.id)
+            .entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id)
             .next()
             .map(|(key, _)| key.clone())
     }
@@ -211,7 +212,7 @@ impl Store {
             self.series_bytes -= entry.series.size();
             entry.series.expire(step);
             self.series_bytes += entry.series.size();
-            if entry.series.is_empty() && entry.open == 0 {
+            if entry.series.is_empty() && entry.open_calls == 0 {
                 idle.push(endpoint.clone());
             }
             last = (count == CLEANUP_ENDPOINTS).then(|| endpoint.clone());
@@ -244,9 +245,10 @@ impl Store {
         tenant: TenantFilter<'_>,
         now: Instant,
         window: u64,
-    ) -> (Activity, BTreeMap<u8, Sparse>) {
-        let entries =
-            tenant.entries(&self.endpoints, RouteKey::all, |key| &key.id).map(|(_, entry)| entry);
+    ) -> (Activity, BTreeMap<u8, SparseCounts>) {
+        let entries = tenant
+            .entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id)
+            .map(|(_, entry)| entry);
         let own = tenant.name.map(|_| Entry::sum(entries));
         let (sum, step) = (own.as_ref().unwrap_or(&self.total), self.step(now));
         (sum.activity(step, window), sum.steps_by_age(step))
@@ -258,21 +260,22 @@ impl Store {
     }
 
     /// Returns the steps of an endpoint, by how many steps ago they were.
-    pub(crate) fn series(&self, of: &RouteKey, now: Instant) -> BTreeMap<u8, Sparse> {
+    pub(crate) fn series(&self, of: &RouteKey, now: Instant) -> BTreeMap<u8, SparseCounts> {
         self.endpoints.get(of).map(|it| it.steps_by_age(self.step(now))).unwrap_or_default()
     }
 
     /// Iterates over the endpoints with traffic in the window, each with an estimate of its `rank`.
-    pub(crate) fn active(
+    pub(crate) fn active_endpoints(
         &self,
         tenant: TenantFilter<'_>,
         now: Instant,
         window: u64,
-        rank: Rank,
+        rank: SortKey,
     ) -> impl Iterator<Item = (u64, &RouteKey)> {
         let step = self.step(now);
-        let entries = tenant.entries(&self.endpoints, RouteKey::all, |key| &key.id);
-        let active = entries.filter(move |(_, one)| one.active + window >= step || one.open > 0);
+        let entries = tenant.entries(&self.endpoints, RouteKey::for_all_protocols, |key| &key.id);
+        let active = entries
+            .filter(move |(_, one)| one.last_active_step + window >= step || one.open_calls > 0);
         active.map(move |(endpoint, entry)| (entry.estimate(step, rank), endpoint))
     }
 
@@ -287,12 +290,12 @@ impl Store {
 
     /// Returns how much of the current step has passed.
     pub(crate) fn elapsed(&self, now: Instant) -> Duration {
-        let shifted = now + Duration::from_secs(self.phase.unwrap_or_default());
+        let shifted = now + Duration::from_secs(self.step_offset.unwrap_or_default());
         shifted - (Instant::ZERO + Duration::from_secs(self.step(now) * STEP_SECONDS))
     }
 
     fn step(&self, at: Instant) -> u64 {
-        (seconds(at) + self.phase.unwrap_or_default()) / STEP_SECONDS
+        (seconds(at) + self.step_offset.unwrap_or_default()) / STEP_SECONDS
     }
 }
 
@@ -300,7 +303,7 @@ impl Entry {
     fn sum<'a>(entries: impl Iterator<Item = &'a Self>) -> Self {
         let (mut sum, mut steps) = (Self::default(), SortedMap::<u64, Counts>::new());
         for entry in entries {
-            sum.open = sum.open.saturating_add(entry.open);
+            sum.open_calls = sum.open_calls.saturating_add(entry.open_calls);
             for (step, bytes) in entry.series.steps() {
                 steps.entry(step).or_default().add_encoded(bytes);
             }
@@ -312,8 +315,8 @@ impl Entry {
     }
 
     fn add(&mut self, step: u64, reading: &Reading) {
-        self.open = self.open.saturating_add_signed(reading.open);
-        self.waiting = self.waiting.saturating_add_signed(reading.waiting);
+        self.open_calls = self.open_calls.saturating_add_signed(reading.open_delta);
+        self.overdue_calls = self.overdue_calls.saturating_add_signed(reading.overdue_delta);
         let counts = &reading.counts;
         if counts.is_empty() {
             return;
@@ -329,14 +332,14 @@ impl Entry {
             latency: add(old.latency, micros),
             bytes: add(add(old.bytes, received), sent),
         };
-        self.active = self.active.max(step);
+        self.last_active_step = self.last_active_step.max(step);
     }
 
     fn activity(&self, now: u64, window: u64) -> Activity {
-        Activity::new(&self.series, now, window, self.open.into(), self.waiting.into())
+        Activity::new(&self.series, now, window, self.open_calls.into(), self.overdue_calls.into())
     }
 
-    fn steps_by_age(&self, now: u64) -> BTreeMap<u8, Sparse> {
+    fn steps_by_age(&self, now: u64) -> BTreeMap<u8, SparseCounts> {
         let point = |(step, bytes): (u64, &[u8])| {
             let age = Some(now.saturating_sub(step)).filter(|age| *age < STEPS)?;
             let mut counts = Counts::default();
@@ -347,24 +350,25 @@ impl Entry {
     }
 
     fn scores_at(&self, step: u64) -> Scores {
-        let halvings = (step / HALF_LIFE_STEPS).saturating_sub(self.active / HALF_LIFE_STEPS);
+        let halvings =
+            (step / HALF_LIFE_STEPS).saturating_sub(self.last_active_step / HALF_LIFE_STEPS);
         let Scores { requests, errors, slow, latency, bytes } = self.scores;
         let [requests, errors, slow, latency, bytes] =
             [requests, errors, slow, latency, bytes].map(|score| score >> halvings.min(63));
         Scores { requests, errors, slow, latency, bytes }
     }
 
-    fn estimate(&self, step: u64, rank: Rank) -> u64 {
+    fn estimate(&self, step: u64, rank: SortKey) -> u64 {
         let Scores { requests, errors, slow, latency, bytes } = self.scores_at(step);
         match rank {
-            Rank::State => {
-                let slow = slow.saturating_add(u64::from(self.waiting) * SCORE_UNIT);
+            SortKey::State => {
+                let slow = slow.saturating_add(u64::from(self.overdue_calls) * SCORE_UNIT);
                 errors.saturating_mul(2_000).max(slow.saturating_mul(1_000)) / requests.max(1)
             }
-            Rank::Requests => requests,
-            Rank::Errors => errors,
-            Rank::Latency => latency / requests.max(1),
-            Rank::Bytes => bytes,
+            SortKey::Requests => requests,
+            SortKey::Errors => errors,
+            SortKey::Latency => latency / requests.max(1),
+            SortKey::Bytes => bytes,
         }
     }
 }
@@ -378,7 +382,7 @@ const ENDPOINTS_MAX: usize = 250_000;
 /// The total size of all series beyond which each tenant is limited to an equal share.
 const SERIES_MAX_BYTES: usize = 128 << 20;
 /// The number of departed endpoints in one generation.
-const DEPARTED_MAX: usize = 10_000;
+const RECENTLY_OFFLINE_MAX: usize = 10_000;
 /// The score of one event. It is large enough not to decay to 0 within the longest window.
 const SCORE_UNIT: u64 = 256;
 /// The half-life of scores, which is about half of the default window.

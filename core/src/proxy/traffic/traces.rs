@@ -26,14 +26,14 @@ pub(crate) struct Trace {
     /// Why the request did not succeed, or `None` if it was only slow.
     pub(crate) cause: Option<Cause>,
     /// The threshold that the latency reached, if the request was slow.
-    pub(crate) slow: Option<Duration>,
+    pub(crate) slow_threshold: Option<Duration>,
     pub(crate) refused_by: Option<String>,
-    pub(crate) began: Instant,
+    pub(crate) started_at: Instant,
     /// When the last request byte before the response arrived.
-    pub(crate) uploaded: Instant,
+    pub(crate) uploaded_at: Instant,
     /// When the service's response headers arrived.
-    pub(crate) responded: Option<Instant>,
-    pub(crate) ended: Instant,
+    pub(crate) responded_at: Option<Instant>,
+    pub(crate) ended_at: Instant,
     pub(crate) bytes: (u64, u64),
     /// Each attempt, and the name of the other node that held its agent.
     pub(crate) attempts: Vec<(Attempt, Option<String>)>,
@@ -44,8 +44,8 @@ pub(crate) struct Trace {
 pub(crate) struct Attempt {
     pub(crate) target: Target,
     /// The node that the attempt bypassed, if `target` is a shortcut.
-    pub(crate) holder: Option<InstanceId>,
-    pub(crate) began: Instant,
+    pub(crate) bypassed_node: Option<InstanceId>,
+    pub(crate) started_at: Instant,
     /// When and why the target reset the attempt.
     pub(crate) reset: Option<(Instant, Reason)>,
 }
@@ -80,17 +80,17 @@ impl Trace {
     /// Returns whether the request was refused or ended because of its client, and was not slow.
     pub(crate) fn is_rejection(&self) -> bool {
         let by_client = |cause: Cause| !cause.is_error() && cause != Cause::StreamReset;
-        self.slow.is_none() && self.cause.is_some_and(by_client)
+        self.slow_threshold.is_none() && self.cause.is_some_and(by_client)
     }
 
     /// Returns the outcome's name in the status API, and its explanation.
     pub(crate) fn diagnose(&self) -> (&'static str, Diagnosis) {
         match self.cause {
-            Some(cause) if self.is_rejection() => ("rejected", Diagnosis::of(cause)),
-            Some(cause) if cause.is_error() || self.slow.is_none() => {
-                ("failed", Diagnosis::of(cause))
+            Some(cause) if self.is_rejection() => ("rejected", Diagnosis::from_cause(cause)),
+            Some(cause) if cause.is_error() || self.slow_threshold.is_none() => {
+                ("failed", Diagnosis::from_cause(cause))
             }
-            Some(_) | None => ("slow", Diagnosis::slow(self.slow.unwrap_or_default())),
+            Some(_) | None => ("slow", Diagnosis::slow(self.slow_threshold.unwrap_or_default())),
         }
     }
 }
@@ -142,11 +142,11 @@ impl fmt::Debug for Path {
 impl Traces {
     /// Adds a trace of `endpoint`, which is `None` if the request named no known endpoint.
     pub(super) fn add(&mut self, endpoint: Option<RouteKey>, trace: Trace) {
-        let now = trace.ended;
+        let now = trace.ended_at;
         self.change((endpoint, trace.is_rejection()), |queue| queue.push_back(trace));
         if self.len > TRACES_MAX {
-            let old = self.by_age.first().filter(|(ended, _)| now.since(*ended) >= RECENT);
-            if let Some(key) = old.map(|(_, key)| key).or_else(|| self.longest()).cloned() {
+            let old = self.by_age.first().filter(|(ended, _)| now.since(*ended) >= EVICTION_AGE);
+            if let Some(key) = old.map(|(_, key)| key).or_else(|| self.longest_queue()).cloned() {
                 self.change(key, |queue| drop(queue.pop_front()));
             }
         }
@@ -166,7 +166,7 @@ impl Traces {
     }
 
     /// Returns the longest queue of the tenant with the most traces, or the oldest if all have one.
-    fn longest(&self) -> Option<&Key> {
+    fn longest_queue(&self) -> Option<&Key> {
         let Some(name) = self.tenants.largest_above(1) else {
             return self.by_age.first().map(|(_, key)| key);
         };
@@ -177,7 +177,7 @@ impl Traces {
     fn change(&mut self, key: Key, change: impl FnOnce(&mut VecDeque<Trace>)) {
         let tenant = key.0.as_ref().map_or("", |key| key.id.tenant_name());
         let rank = |queue: &VecDeque<Trace>| {
-            Some((String::from(tenant), Reverse(queue.len()), queue.front()?.ended, key.clone()))
+            Some((String::from(tenant), Reverse(queue.len()), queue.front()?.ended_at, key.clone()))
         };
         let mut queue = self.queues.remove(&key).unwrap_or_default();
         if let Some(rank) = rank(&queue) {
@@ -204,7 +204,7 @@ const PATH_MAX_BYTES: usize = 96;
 /// The maximum number of traces on a node.
 const TRACES_MAX: usize = 10_000;
 /// The age from which a trace is evicted before all newer ones.
-const RECENT: Duration = Duration::from_mins(15);
+const EVICTION_AGE: Duration = Duration::from_mins(15);
 
 #[cfg(test)]
 mod tests {

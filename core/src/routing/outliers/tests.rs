@@ -5,7 +5,7 @@ use crate::basics::varint::{to_u64, to_usize};
 
 /// An endpoint whose calls go to a random target of the best rank.
 struct Rig {
-    outliers: Outliers,
+    outliers: OutlierDetector,
     endpoint: RouteKey,
     group: Vec<Upstream>,
     now: Instant,
@@ -17,7 +17,7 @@ impl Rig {
     fn new(targets: u64) -> Self {
         let target = |number| Upstream { place: Target::Node(InstanceId(number)), weight: 1 };
         Self {
-            outliers: Outliers::default(),
+            outliers: OutlierDetector::default(),
             endpoint: "a".parse().unwrap(),
             group: (0..targets).map(target).collect(),
             now: Instant::ZERO,
@@ -28,7 +28,7 @@ impl Rig {
 
     fn ranks(&mut self) -> Vec<Rank> {
         let mut ranks = SortedMap::new();
-        self.outliers.review(self.now, &self.endpoint, &self.group, |_| true, &mut ranks);
+        self.outliers.update_ejections(self.now, &self.endpoint, &self.group, |_| true, &mut ranks);
         let rank = |one: &Upstream| ranks.get(&one.place).copied().unwrap_or(Rank::Normal);
         let ranks: Vec<Rank> = self.group.iter().map(rank).collect();
         assert!(ranks.contains(&Rank::Normal), "all targets are ejected");
@@ -36,13 +36,17 @@ impl Rig {
     }
 
     /// Sends a call after `pause`, and returns the index of its target.
-    fn call(&mut self, pause: Duration, verdict: impl Fn(usize, &mut Rng) -> Verdict) -> usize {
+    fn call(
+        &mut self,
+        pause: Duration,
+        verdict: impl Fn(usize, &mut Rng) -> AttemptOutcome,
+    ) -> usize {
         self.now = self.now + pause;
         let ranks = self.ranks();
         let best: Vec<_> =
             (0..ranks.len()).filter(|at| ranks.iter().all(|one| *one >= ranks[*at])).collect();
         let at = best[to_usize(self.rng.below(to_u64(best.len())))];
-        let purpose = self.outliers.begin(self.now, &self.endpoint, self.group[at].place);
+        let purpose = self.outliers.begin_attempt(self.now, &self.endpoint, self.group[at].place);
         let verdict = verdict(at, &mut self.rng);
         self.outliers.record(self.now, &self.endpoint, self.group[at], purpose, verdict);
         while let Some(change) = self.outliers.poll() {
@@ -54,12 +58,12 @@ impl Rig {
 
 const PAUSE: Duration = Duration::from_millis(10);
 
-fn first_fails(at: usize, _: &mut Rng) -> Verdict {
-    if at == 0 { Verdict::Failure } else { Verdict::Success }
+fn first_fails(at: usize, _: &mut Rng) -> AttemptOutcome {
+    if at == 0 { AttemptOutcome::Failure } else { AttemptOutcome::Success }
 }
 
-fn fails(percent: u64, rng: &mut Rng) -> Verdict {
-    if rng.below(100) < percent { Verdict::Failure } else { Verdict::Success }
+fn fails(percent: u64, rng: &mut Rng) -> AttemptOutcome {
+    if rng.below(100) < percent { AttemptOutcome::Failure } else { AttemptOutcome::Success }
 }
 
 #[test]
@@ -68,7 +72,7 @@ fn probes_back_off_and_one_success_restores_the_target() {
     let calls: Vec<_> = (0..10_000).filter(|_| rig.call(PAUSE, first_fails) == 0).collect();
     let seconds: Vec<_> = calls[4..].windows(2).map(|two| (two[1] - two[0]) / 100).collect();
     assert_eq!(seconds, [1, 2, 4, 8, 16, 30, 30]);
-    let calls = (0..4_000).filter(|_| rig.call(PAUSE, |_, _| Verdict::Success) == 0).count();
+    let calls = (0..4_000).filter(|_| rig.call(PAUSE, |_, _| AttemptOutcome::Success) == 0).count();
     assert!(calls > 500, "{calls}");
     assert!(rig.outliers.histories.is_empty() && rig.outliers.count == 0);
 }
@@ -78,13 +82,13 @@ fn only_one_probe_is_in_flight_and_an_old_success_does_not_count() {
     let mut rig = Rig::new(2);
     (0..50).for_each(|_| _ = rig.call(PAUSE, first_fails));
     let (endpoint, target) = (rig.endpoint.clone(), rig.group[0]);
-    rig.outliers.record(rig.now, &endpoint, target, Purpose::Regular, Verdict::Success);
+    rig.outliers.record(rig.now, &endpoint, target, AttemptKind::Regular, AttemptOutcome::Success);
     assert_eq!(rig.ranks()[0], Rank::Ejected);
     rig.now = rig.now + BACKOFF_MIN;
     assert_eq!(rig.ranks()[0], Rank::Probe);
-    assert_eq!(rig.outliers.begin(rig.now, &endpoint, target.place), Purpose::Probe);
+    assert_eq!(rig.outliers.begin_attempt(rig.now, &endpoint, target.place), AttemptKind::Probe);
     assert!((0..1_000).all(|_| rig.call(PAUSE, first_fails) == 1));
-    rig.outliers.record(rig.now, &endpoint, target, Purpose::Probe, Verdict::Unknown);
+    rig.outliers.record(rig.now, &endpoint, target, AttemptKind::Probe, AttemptOutcome::Unknown);
     assert_eq!(rig.ranks()[0], Rank::Probe);
 }
 
@@ -120,10 +124,10 @@ fn a_target_that_fails_much_more_often_is_ejected_despite_errors_elsewhere() {
 
 #[test]
 fn an_ejected_target_returns_when_the_others_fail() {
-    for (verdict, most) in [(Verdict::Unreachable, 10), (Verdict::Failure, 30)] {
+    for (verdict, most) in [(AttemptOutcome::Unreachable, 10), (AttemptOutcome::Failure, 30)] {
         let mut rig = Rig::new(2);
         (0..7_000).for_each(|_| _ = rig.call(PAUSE, first_fails));
-        let swapped = |at, _: &mut Rng| if at == 0 { Verdict::Success } else { verdict };
+        let swapped = |at, _: &mut Rng| if at == 0 { AttemptOutcome::Success } else { verdict };
         let failed = (0..300).filter(|_| rig.call(PAUSE, swapped) == 1).count();
         assert!(failed < most, "{verdict:?}: {failed}");
     }
@@ -135,7 +139,7 @@ fn failure_histories_are_bounded_and_swept_when_full() {
     let other = "other".parse().unwrap();
     for number in 0..to_u64(HISTORIES_MAX) + 100 {
         let target = Upstream { place: Target::Node(InstanceId(number)), weight: 1 };
-        rig.outliers.record(rig.now, &other, target, Purpose::Regular, Verdict::Failure);
+        rig.outliers.record(rig.now, &other, target, AttemptKind::Regular, AttemptOutcome::Failure);
     }
     assert_eq!(rig.outliers.histories.get(&other).unwrap().len(), HISTORIES_MAX);
     rig.now = rig.now + SWEEP_INTERVAL;

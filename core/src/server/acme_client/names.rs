@@ -34,8 +34,8 @@ impl Names {
         };
         let hosts = snapshot.rules.exact_hosts().chain(snapshot.registry.reached.iter());
         let hosts = hosts.filter_map(|(host, endpoint)| {
-            let endpoint = snapshot.rules.hosts.in_file(host).unwrap_or(endpoint);
-            (!snapshot.rules.passes_through(endpoint)).then_some(host)
+            let endpoint = snapshot.rules.hosts.find_in_file(host).unwrap_or(endpoint);
+            (!snapshot.rules.is_passthrough(endpoint)).then_some(host)
         });
         let hosts = hosts.filter(|host| !is_covered(host));
         let (fit, unfit): (BTreeSet<_>, _) = hosts.map(String::from).partition(|host| {

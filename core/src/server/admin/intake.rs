@@ -14,7 +14,7 @@ use crate::cluster::management::token::is_credential;
 use crate::interface::host::Port;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::{framing, server as http1};
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
 use crate::server::status::report::AdminPage;
@@ -176,12 +176,12 @@ impl Intake {
 
     fn dispatch(&mut self, route: Result<Route, Reply>, caller: Caller) -> Next {
         match route {
-            Ok(Route::Health) => Next::Reply(answer::plain(200, "ok\n")),
+            Ok(Route::Health) => Next::Reply(local_response::plain_text(200, "ok\n")),
             Ok(Route::Ready) => Next::Ready,
             Ok(Route::Page(page)) => Next::Page(page),
             Ok(Route::WhoAmI) => {
                 let json = format!("{:#}\n", json!(caller.identity()));
-                Next::Reply(answer::json(200, json.as_bytes()))
+                Next::Reply(local_response::json(200, json.as_bytes()))
             }
             Ok(Route::Refuse(reply)) | Err(reply) => Next::Reply(reply),
             Ok(Route::Run(mut operation)) => {
@@ -196,8 +196,8 @@ impl Intake {
 
     fn refuse_body(&self) -> Next {
         let why = format!("the request body is larger than {} bytes", self.body_max);
-        let json = answer::error_body(&why, "body_too_large", "");
-        Next::Reply(answer::json(413, json.as_bytes()))
+        let json = local_response::error_body(&why, "body_too_large", "");
+        Next::Reply(local_response::json(413, json.as_bytes()))
     }
 
     fn is_complete(&self) -> bool {
@@ -225,11 +225,11 @@ fn find_credential(fields: &Fields, port: Port) -> Option<Token> {
 }
 
 fn fail(reason: Reason) -> Next {
-    Next::Reply(answer::error_response(reason, ""))
+    Next::Reply(local_response::error_response(reason, ""))
 }
 
 fn refuse(reason: Reason, why: &str) -> Next {
-    Next::Reply(answer::error_with_message(reason, &why, ""))
+    Next::Reply(local_response::error_with_message(reason, &why, ""))
 }
 
 /// The maximum size of an operator's request body.

@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 use crate::server::cluster_query::Job;
 use crate::server::shares::Shares;
 use crate::server::status::report::{AdminPage, Render};
@@ -92,19 +92,19 @@ pub enum Renderer {
 impl Renderer {
     pub(in crate::server) fn page(self, page: AdminPage<'_>) -> Reply {
         match self {
-            Self::Detailed(render) => answer::page(&render(page)),
-            Self::Released(Some(write)) => answer::page(&page.render_released(write)),
-            Self::Released(None) => answer::error_response(Reason::NotFound, ""),
+            Self::Detailed(render) => local_response::page(&render(page)),
+            Self::Released(Some(write)) => local_response::page(&page.render_released(write)),
+            Self::Released(None) => local_response::error_response(Reason::NotFound, ""),
         }
     }
 
     /// Converts a response of the node with the name `node` to HTTP.
     pub(in crate::server) fn response(self, node: &str, response: &Response) -> Reply {
         match response {
-            Response::Json(status, json) => answer::json(*status, json),
+            Response::Json(status, json) => local_response::json(*status, json),
             Response::Http(reply) => (**reply).clone(),
             Response::Report(report) => self.page(AdminPage::Report(node, report)),
-            Response::Error(reason) => answer::error_response(*reason, ""),
+            Response::Error(reason) => local_response::error_response(*reason, ""),
         }
     }
 }

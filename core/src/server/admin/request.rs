@@ -5,7 +5,7 @@ use crate::basics::id::{QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::proxy::answer::Reply;
+use crate::proxy::local_response::Reply;
 use crate::server::cluster_query::Job;
 use crate::server::management::Command;
 use crate::server::node::revocations::Edit;

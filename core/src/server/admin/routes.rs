@@ -11,8 +11,8 @@ use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::certificate_name;
 use crate::cluster::gossip::NodeId;
 use crate::protocols::head::{Fields, RequestHead};
-use crate::proxy::answer::{self, Reply};
 use crate::proxy::exposition::negotiate_format;
+use crate::proxy::local_response::{self, Reply};
 use crate::routing::EndpointId;
 use crate::server::cluster_query::{
     ClusterJob, ClusterQuery, Job, PART_PREFIX, Parameters, certificates, history, overview,
@@ -132,14 +132,14 @@ pub(super) fn route(head: &RequestHead, unix_time: Option<UnixTime>) -> Result<R
     let mut allowed = Vec::new();
     for (method, parse, target) in matches(head, unix_time) {
         if has_method(head, method) {
-            return parse(&target).map_err(|reason| answer::error_response(reason, ""));
+            return parse(&target).map_err(|reason| local_response::error_response(reason, ""));
         }
         allowed.push(if method == "GET" { "GET, HEAD" } else { method });
     }
     if allowed.is_empty() {
-        return Err(answer::error_response(Reason::NotFound, ""));
+        return Err(local_response::error_response(Reason::NotFound, ""));
     }
-    let mut reply = answer::error_response(Reason::MethodNotAllowed, "");
+    let mut reply = local_response::error_response(Reason::MethodNotAllowed, "");
     reply.0.fields.set(b"allow", allowed.join(", ").as_bytes());
     Err(reply)
 }
@@ -202,7 +202,7 @@ pub(in crate::server) fn peer_request(target: &[u8]) -> Result<Request, Reply> {
             Reason::NotFound
         }
     };
-    Err(answer::error_response(reason, ""))
+    Err(local_response::error_response(reason, ""))
 }
 
 #[expect(clippy::unnecessary_wraps, reason = "all parsers have one signature")]
@@ -211,7 +211,7 @@ fn cluster<Q: ClusterQuery>(target: &Target<'_>) -> Result<Route, Reason> {
         Ok(operation) => Route::Run(operation),
         Err(refusal) => {
             let (status, json) = refusal.response();
-            Route::Refuse(answer::json(status, &json))
+            Route::Refuse(local_response::json(status, &json))
         }
     })
 }
@@ -298,7 +298,8 @@ fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
     for (key, value) in Parameters::read(target.query)?.into_pairs() {
         match key.as_str() {
             _ if contains_jwt(&value) || contains_invite(&value) => {
-                let reply = answer::error_with_message(Reason::InvalidQuery, &TOKEN_AS_NAME, "");
+                let reply =
+                    local_response::error_with_message(Reason::InvalidQuery, &TOKEN_AS_NAME, "");
                 return Ok(Route::Refuse(reply));
             }
             _ if value.is_empty() => return Err(Reason::InvalidQuery),
@@ -325,11 +326,11 @@ fn revoke(target: &Target<'_>, endpoint: Revoked) -> Result<Route, Reason> {
         return Ok(Route::Run(Operation::Revocations(Edit::Remove(of, name))));
     }
     let Some(unix_time) = target.unix_time else {
-        return Ok(Route::Refuse(answer::error_response(Reason::Internal, "")));
+        return Ok(Route::Refuse(local_response::error_response(Reason::Internal, "")));
     };
     let at = u32::try_from(unix_time.as_unix()).unwrap_or(u32::MAX);
     // The workers first report the tunnels that the revocation affects.
-    let mut query = StatusQuery::new(Query::Revoke(Revocation::lasting(of, name, at, lasts)));
+    let mut query = StatusQuery::new(Query::Revoke(Revocation::with_duration(of, name, at, lasts)));
     query.issuers = (of.has_issuer() && issuer.is_none()).then(BTreeSet::new);
     Ok(run(query, None))
 }
@@ -367,7 +368,8 @@ mod tests {
         fields.push(b"accept", accept.as_bytes());
         let head = RequestHead::new(method, target.as_bytes(), fields);
         let route = route(&head, Some(UnixTime::from_unix(0))).map_err(|reply| {
-            let is_sent = |reason: &Reason| answer::error_response(*reason, "").1 == reply.1;
+            let is_sent =
+                |reason: &Reason| local_response::error_response(*reason, "").1 == reply.1;
             Reason::ALL.into_iter().find(is_sent).expect("a standard error")
         });
         Ok(match route? {
@@ -448,7 +450,7 @@ mod tests {
     #[test]
     fn revocation_request_must_name_exactly_one_target() {
         let revoke = |of, name, lasts, issuer_omitted| {
-            Ok(Parsed::Revoke(Revocation::lasting(of, name, 0, lasts), issuer_omitted))
+            Ok(Parsed::Revoke(Revocation::with_duration(of, name, 0, lasts), issuer_omitted))
         };
         let ended = |of, name, lasts| revoke(of, TokenName::new(name), lasts, of.has_issuer());
         let name = TokenName::new("a");

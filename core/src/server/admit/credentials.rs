@@ -3,7 +3,7 @@
 use super::{Admission, Refusal, TOKEN_FIELD, find_token};
 use crate::access::auth::Token;
 use crate::access::endpoints::passwords::PasswordCheck;
-use crate::access::endpoints::rule::strip_overrides;
+use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::{
     Authentication, Lookup, Rule, Users, basic_challenge, basic_credentials, look_up,
 };
@@ -50,7 +50,7 @@ impl Admission {
         }
         let is_preflight = rule.admits_preflight(head);
         let credentials = if is_preflight || rule.has_public_path(head) {
-            strip_overrides(&mut head.fields);
+            strip_override_headers(&mut head.fields);
             rule.strip_password(&mut head.fields);
             Ok(if is_preflight { Credentials::Preflight } else { Credentials::NotRequired })
         } else {
@@ -117,7 +117,7 @@ impl Admission {
             Authentication::Token => self.port_credentials(fields, known),
             Authentication::Basic(users) => match take_password(rule, users, fields) {
                 Lookup::Accepted => Ok(Credentials::NotRequired),
-                Lookup::Check(check) => Ok(Credentials::Password(check)),
+                Lookup::NeedsHashCheck(check) => Ok(Credentials::Password(check)),
                 Lookup::Rejected => Err(Refusal::ByRule(basic_challenge(endpoint.as_str()))),
             },
             Authentication::Login(_) => {

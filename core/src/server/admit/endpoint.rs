@@ -2,13 +2,13 @@
 //! order.
 
 use super::Admission;
-use crate::access::endpoints::rule::strip_overrides;
-use crate::access::endpoints::{Refused, Rule};
+use crate::access::endpoints::rule::strip_override_headers;
+use crate::access::endpoints::{Rule, RuleRejection};
 use crate::access::quotas::{Limit, Quota};
 use crate::basics::reason::Reason;
 use crate::cluster::challenges::Verdict;
 use crate::protocols::head::{Fields, RequestHead};
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 use crate::routing::{EndpointId, endpoint_by_header, endpoint_by_host};
 use core::net::IpAddr;
 
@@ -20,7 +20,7 @@ pub(in crate::server) enum Refusal {
     Explained(Reason, &'static str),
     Quota(Limit),
     /// The endpoint's rule does not admit the request, and the log names the rule.
-    ByRule(Refused),
+    ByRule(RuleRejection),
 }
 
 impl Admission {
@@ -31,7 +31,7 @@ impl Admission {
         // A service behind TLS passthrough needs a certificate of its own.
         let is_exempt = |host: &str| self.snapshot.rules.select_passthrough(public, host).is_some();
         Some(match self.snapshot.challenges.as_ref()?.decide(head, is_exempt)? {
-            Verdict::Answer(text) => Ok(answer::plain(200, text)),
+            Verdict::Answer(text) => Ok(local_response::plain_text(200, text)),
             Verdict::Refuse => Err(Reason::NotFound),
         })
     }
@@ -71,7 +71,7 @@ impl Admission {
             Err(Refusal::Explained(Reason::Overloaded, NOT_READY))
         } else if self.snapshot.registry.suspends(endpoint) {
             Err(Refusal::Explained(Reason::Forbidden, SUSPENDED))
-        } else if !is_tcp && self.snapshot.rules.passes_through(endpoint) {
+        } else if !is_tcp && self.snapshot.rules.is_passthrough(endpoint) {
             // This precedes the rule's checks, because a client repeats the request only after 421.
             Err(Refusal::Plain(Reason::Misdirected))
         } else {
@@ -94,7 +94,8 @@ impl Admission {
     /// Returns whether a rule of the management API applies to the endpoint.
     pub(in crate::server) fn has_managed_rule(&self, endpoint: &EndpointId) -> bool {
         let id = endpoint.as_str();
-        self.snapshot.registry.rule(id).is_some() && self.snapshot.rules.in_file(id).is_none()
+        self.snapshot.registry.rule(id).is_some()
+            && self.snapshot.rules.find_file_rule(id).is_none()
     }
 
     /// Returns the address whose rate limit a request counts against, or `None` if there is no
@@ -122,7 +123,7 @@ pub(in crate::server) fn check_request(
     }
     let method = Some(&head.method).filter(|_| !rule.admits_preflight(head));
     rule.check_request(head, method).map_err(Refusal::ByRule)?;
-    strip_overrides(&mut head.fields);
+    strip_override_headers(&mut head.fields);
     Ok(())
 }
 

@@ -90,7 +90,7 @@ impl Admission {
             answer.fields.push(protection::ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
         if self.snapshot.login.is_some() {
-            crate::access::login::wire::announce(&mut answer.fields);
+            crate::access::login::wire::announce_support(&mut answer.fields);
         }
         let origin = AgentOrigin {
             address: self.config.client_address(peer, &request.head.fields).unwrap_or(peer),

@@ -67,7 +67,7 @@ impl Downloads {
         let Some(download) = self.calls.get_mut(&call) else {
             return Some(StreamEvent::Trailers(fields));
         };
-        download.body.trailers(fields);
+        download.body.push_trailers(fields);
         None
     }
 
@@ -102,7 +102,7 @@ impl Downloads {
                 let count = turn.slice.min(download.length);
                 self.scheduler.charge(cx.now, &download.tenant, count, turn.rate);
                 download.length -= count;
-                download.body.credit(count);
+                download.body.add_credit(count);
                 out.extend(core::iter::from_fn(|| download.body.next()).map(|event| (call, event)));
                 if download.length > 0 {
                     download.ticket = self.scheduler.enqueue(cx, &download.tenant, call);

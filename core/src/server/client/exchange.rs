@@ -17,7 +17,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
 use crate::interface::log_event::LogEvent;
-use crate::proxy::call::{Call, Caller, Record, Response};
+use crate::proxy::call::{Call, Caller, Record, ResponseProgress};
 use crate::routing::RouteKey;
 use crate::server::admit::Admitted;
 use crate::server::connection::Action;
@@ -84,8 +84,8 @@ impl Exchange {
     /// Records the routing key and path of the request for the traffic statistics.
     fn describe(&mut self, key: Option<RouteKey>, target: &[u8]) {
         if let Some(call) = &mut self.request.call {
-            call.trail.endpoint = key;
-            call.trail.path.set(target);
+            call.stats.endpoint = key;
+            call.stats.path.set(target);
         }
     }
 
@@ -162,7 +162,8 @@ impl Exchange {
     /// Ends the request when its connection closes. It counts as canceled unless the response was
     /// complete.
     pub(super) fn close(&mut self, client: &mut Client) {
-        if self.request.call.as_ref().is_some_and(|call| call.response() == Response::Ended) {
+        if self.request.call.as_ref().is_some_and(|call| call.response() == ResponseProgress::Ended)
+        {
             self.finish(client);
         } else {
             self.give_up(client, Reason::Canceled);
@@ -176,11 +177,11 @@ impl Exchange {
         self.known = token.filter(|token| token.is_current());
         let Some(mut call) = call else { return };
         if call.record.reason.is_none()
-            && let Some(remainder) = call.take_remainder()
+            && let Some(remainder) = call.take_unsent_body()
         {
             client.detach(self.serial, remainder);
         }
-        call.abandon(&mut client.call_actions);
+        call.on_client_disconnect(&mut client.call_actions);
         // Discard the remaining events for the client, which can no longer receive them.
         while self.poll(client).is_some() {}
         let now = client.clock.now();

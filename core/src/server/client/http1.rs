@@ -17,7 +17,7 @@ use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server as http1;
 use crate::protocols::http2::PREFACE;
 use crate::protocols::rpc::StreamEvent;
-use crate::proxy::call::{Call, Placement};
+use crate::proxy::call::{Call, RoutingResult};
 use crate::routing::EndpointId;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
@@ -331,7 +331,7 @@ impl Connection for Http1Connection {
         self.feed(http1::Input::Wall(unix_time));
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         self.client.clock.advance(now);
         let goes = !self.closed && self.exchange.placed(&mut self.client, serial, placement);
         self.pump();

@@ -18,7 +18,7 @@ use crate::interface::host::{Event, Port};
 use crate::protocols::http1::server::Request;
 use crate::protocols::http2::{Buffered, StreamId, Violation, server as http2};
 use crate::protocols::rpc::StreamEvent;
-use crate::proxy::call::{Call, Placement};
+use crate::proxy::call::{Call, RoutingResult};
 use crate::routing::EndpointId;
 use crate::server::admit::Admission;
 use crate::server::check::Decision;
@@ -365,7 +365,7 @@ impl Connection for Http2Connection {
         self.feed(http2::Input::Wall(unix_time));
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         self.client.clock.advance(now);
         let mut goes = false;
         self.with(stream_of(serial), |one, client| goes = one.placed(client, serial, placement));

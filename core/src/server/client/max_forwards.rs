@@ -5,7 +5,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::{RequestHead, elements};
 use crate::protocols::http1::rules;
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 use http::{Method, Version};
 
 /// Decrements `Max-Forwards` on an OPTIONS or TRACE request. If it is already 0, returns the
@@ -48,9 +48,9 @@ pub(super) fn count(
 /// Builds the response that the final recipient sends to an OPTIONS or TRACE request.
 fn final_response(head: &RequestHead, version: Version) -> Reply {
     if head.method == Method::TRACE {
-        answer::ok(b"message/http", &trace_body(head, version))
+        local_response::ok(b"message/http", &trace_body(head, version))
     } else {
-        answer::empty()
+        local_response::empty()
     }
 }
 

@@ -55,7 +55,7 @@ use crate::basics::prelude::*;
 use crate::basics::time::{Instant, Monotonic};
 use crate::protocols::head::RequestHead;
 use crate::protocols::rpc::StreamEvent;
-use crate::proxy::call::{self, Record, Remainder};
+use crate::proxy::call::{self, Record, UnsentBody};
 use crate::server::admit::Admission;
 use crate::server::config::NodeConfig;
 use crate::server::connection::{Action, Inactivity};
@@ -89,7 +89,7 @@ pub(super) struct Client {
     connection_auth: bool,
     /// Whether the node is shutting down. HTTP/2 clears this flag once it has scheduled GOAWAY.
     leaving: bool,
-    /// Whether a request has left a [`Remainder`], which may still be in the action queue.
+    /// Whether a request has left a [`UnsentBody`], which may still be in the action queue.
     has_detached: bool,
     /// The number of error pages that wait to be sent.
     pages: u8,
@@ -168,7 +168,7 @@ impl Client {
     }
 
     /// Passes the rest of a finished request's body to the worker.
-    fn detach(&mut self, serial: u64, remainder: Remainder) {
+    fn detach(&mut self, serial: u64, remainder: UnsentBody) {
         self.has_detached = true;
         self.actions.push_back(Action::Detach(self.call(serial), Box::new(remainder)));
     }
@@ -193,15 +193,15 @@ impl Client {
         let call = self.call(serial);
         self.actions.push_back(match action {
             call::Action::ToCallee(target, event) => Action::Ask(target, call, event),
-            call::Action::Leave(target) => Action::Leave(target),
-            call::Action::Avoid(target) => Action::Avoid(target),
-            call::Action::Busy(target) => Action::Busy(target),
+            call::Action::ReleaseTarget(target) => Action::Leave(target),
+            call::Action::AvoidTarget(target) => Action::Avoid(target),
+            call::Action::MarkBusy(target) => Action::Busy(target),
             // The worker is not involved: `Exchange` handles routing and output to the client.
             // `Over` is unused, because a client's call ends only when its response has been sent.
             call::Action::Route { .. }
             | call::Action::ToCaller(_)
             | call::Action::Refuse(_)
-            | call::Action::Over(_) => return,
+            | call::Action::Finished(_) => return,
         });
     }
 }

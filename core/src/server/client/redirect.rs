@@ -3,7 +3,7 @@
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 use http::Method;
 
 /// Builds the redirect to the requested URL with the scheme `https` and `port`.
@@ -28,7 +28,7 @@ pub(super) fn to_https(head: &RequestHead, port: u16) -> Result<Reply, Reason> {
     // Use 301 for GET and HEAD, because old clients do not support 308. Other methods need 308,
     // because 301 allows a POST to become a GET.
     let old = head.method == Method::GET || head.method == Method::HEAD;
-    Ok(answer::moved(if old { 301 } else { 308 }, &location))
+    Ok(local_response::redirect(if old { 301 } else { 308 }, &location))
 }
 
 /// Removes the port from an authority. An IPv6 address keeps its brackets.

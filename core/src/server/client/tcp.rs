@@ -26,7 +26,7 @@ use crate::protocols::tcp::call::TransportProtocol;
 use crate::protocols::tcp::postgres::{self, Negotiation};
 use crate::protocols::tcp::{self, Stream};
 use crate::protocols::{resume, ws};
-use crate::proxy::call::{Call, Placement};
+use crate::proxy::call::{Call, RoutingResult};
 use crate::routing::EndpointId;
 use crate::server::admit::{Admission, Way};
 use crate::server::check::Decision;
@@ -193,7 +193,7 @@ impl TcpConnection {
     /// which would end the connection. Returns `false` for any other call.
     fn reset_resumable(&mut self, reason: Reason) -> bool {
         let call = self.exchange.call_mut();
-        let call = call.filter(|call| call.record.is_resumable || call.record.resumes);
+        let call = call.filter(|call| call.record.is_resumable || call.record.is_resumption);
         call.map(|call| call.cancel(reason, &mut self.client.call_actions)).is_some()
     }
 
@@ -435,7 +435,7 @@ impl Connection for TcpConnection {
         self.unix_time = Some(unix_time);
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         let mut goes = false;
         self.with(now, |exchange, client| goes = exchange.placed(client, serial, placement));
         goes

@@ -34,11 +34,11 @@ impl Checker {
         snapshot: &Snapshot,
         (now, request): (Instant, &Request),
     ) -> Domain {
-        let in_file = snapshot.rules.hosts.in_file(host);
+        let in_file = snapshot.rules.hosts.find_in_file(host);
         let has_file =
             snapshot.certificate_files.iter().any(|it| it.names.iter().any(|it| it == host));
         let is_certified =
-            has_file || self.site.certifies(host) || snapshot.rules.passes_through(endpoint);
+            has_file || self.site.certifies(host) || snapshot.rules.is_passthrough(endpoint);
         let delegation = self.site.challenge_record(host).filter(|_| !is_certified);
         let delegation = delegation.map(|(name, target)| record(&name, "CNAME", &target));
         let (reach, challenge) = match standing {
@@ -77,7 +77,7 @@ impl Checker {
                 status(ACTIVE, NO_CLIENT)
             };
         }
-        if snapshot.rules.passes_through(endpoint) {
+        if snapshot.rules.is_passthrough(endpoint) {
             return status(ACTIVE, "the domain is ready, and the service provides its certificate");
         }
         match self.certificates.coverage(host, &snapshot.certificate_files, (now, request.unix)) {

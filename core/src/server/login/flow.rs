@@ -14,8 +14,8 @@ use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
 use crate::basics::varint::{self, Cursor};
 use crate::protocols::head::{Fields, RequestHead};
-use crate::proxy::answer::{self, Reply};
 use crate::proxy::error_page::is_cross_site_frame;
+use crate::proxy::local_response::{self, Reply};
 use crate::routing::{PublicUrl, host_of};
 use data_encoding::BASE64URL_NOPAD;
 use percent_encoding::{AsciiSet, CONTROLS, percent_encode};
@@ -129,11 +129,11 @@ impl Flow<'_> {
         query: &[u8],
         (worker, id): (WorkerId, u64),
     ) -> Result<(Attempt, Redemption), Box<Outcome>> {
-        let state = query::only(query, "state");
+        let state = query::single_value(query, "state");
         let opened = state.and_then(|state| self.settings.keys.open(STATE, state.as_bytes()));
         let attempt = opened.and_then(|(_, bytes)| Attempt::decode(&mut Cursor::new(&bytes)));
         let attempt = attempt.ok_or_else(|| Outcome::from(Err(Error::InvalidState)))?;
-        if let Some(mut code) = query::all(query, "error").next() {
+        if let Some(mut code) = query::all_values(query, "error").next() {
             self.notice = Some(Notice::refused(query));
             // Anyone can choose this text, so it must not be able to hold a message.
             if code.len() > 40
@@ -147,14 +147,15 @@ impl Flow<'_> {
             let again = redirect(&attempt.target.url(&attempt.site));
             return Err(Box::new(Ok(again).into()));
         }
-        let has_one_issuer = query::all(query, "iss").nth(1).is_none();
-        let code = query::only(query, "code").filter(|code| !code.is_empty() && has_one_issuer);
+        let has_one_issuer = query::all_values(query, "iss").nth(1).is_none();
+        let code =
+            query::single_value(query, "code").filter(|code| !code.is_empty() && has_one_issuer);
         let Some(code) = code else { return Err(attempt.fail(Error::InvalidState).into()) };
         let redemption = Redemption {
             worker,
             id,
             code,
-            issuer: query::only(query, "iss"),
+            issuer: query::single_value(query, "iss"),
             verifier: BASE64URL_NOPAD.encode(&attempt.verifier),
             nonce: BASE64URL_NOPAD.encode(&attempt.nonce),
             redirect_uri: callback_url(self.public),
@@ -218,7 +219,7 @@ impl Flow<'_> {
     }
 
     fn open_ticket(&self, site: &Site, query: &[u8]) -> Option<(Binding, Target, Session)> {
-        let ticket = query::only(query, "ticket")?;
+        let ticket = query::single_value(query, "ticket")?;
         let (_, bytes) = self.settings.keys.open(&site.context(TICKET), ticket.as_bytes())?;
         let from = &mut Cursor::new(&bytes);
         Some((from.read_array().ok()?, Target::decode(from)?, Session::decode(from)?))
@@ -303,7 +304,7 @@ pub(crate) fn bindings(fields: &Fields, site: &Site) -> Vec<Binding> {
 /// Deletes the cookies of a site. A redirect would log the user in again at once.
 pub(crate) fn log_out(site: &Site, target: &Target) -> Reply {
     let page = include_str!("logged_out.html").replace(LOGIN_PATH, &target.login_url(""));
-    let mut reply = answer::ok(b"text/html; charset=utf-8", page.as_bytes());
+    let mut reply = local_response::ok(b"text/html; charset=utf-8", page.as_bytes());
     reply.0.fields.push(b"cache-control", b"no-store");
     // curl 7.88 applies only the last deletion in a response.
     for cookie in [Cookie::Binding, Cookie::Session] {
@@ -318,7 +319,7 @@ pub(crate) fn origin_form(head: &RequestHead) -> &[u8] {
 }
 
 fn redirect(url: &str) -> Reply {
-    let mut reply = answer::moved(302, escape(url.as_bytes()).as_bytes());
+    let mut reply = local_response::redirect(302, escape(url.as_bytes()).as_bytes());
     reply.0.fields.push(b"cache-control", b"no-store");
     reply
 }

@@ -36,7 +36,8 @@ impl Notice {
     pub(super) fn refused(query: &[u8]) -> Self {
         let form: Vec<_> =
             query.iter().map(|&byte| if byte == b'+' { b' ' } else { byte }).collect();
-        let text = |name| format!("{:.300}", query::all(&form, name).next().unwrap_or_default());
+        let text =
+            |name| format!("{:.300}", query::all_values(&form, name).next().unwrap_or_default());
         Self::Refused { error: text("error"), description: text("error_description") }
     }
 }

@@ -20,7 +20,7 @@ impl Target {
 
     /// Returns the page that a request to log in or out names, or else the page that it comes from.
     pub(crate) fn requested(head: &RequestHead, query: &[u8], site: &Site) -> Self {
-        query::only(query, PARAMETER)
+        query::single_value(query, PARAMETER)
             .map_or_else(|| Self::referrer(head, site), |it| Self::new(it.as_bytes()))
     }
 

@@ -189,7 +189,7 @@ fn parse(
 /// Fails if the caller is a tenant who may not add a claim to `host`.
 fn require_claimable(tx: &Transaction<'_>, host: &str) -> Result<(), Error> {
     let Some(tenant) = tx.tenant() else { return Ok(()) };
-    let is_in_file = tx.node.snapshot.rules.hosts.in_file(host).is_some();
+    let is_in_file = tx.node.snapshot.rules.hosts.find_in_file(host).is_some();
     // In a CONNECT request, a single label is the ID of an endpoint.
     if is_in_file || tx.domains.site.contains(host) || !host.trim_start_matches("*.").contains('.')
     {

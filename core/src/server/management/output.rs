@@ -2,7 +2,7 @@
 
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 use crate::server::admin::Response;
 use crate::server::cluster_query::Refusal;
 use core::fmt::Display;
@@ -119,7 +119,8 @@ impl From<Output> for Response {
             return Self::Http(reply);
         }
         let etag = fields.get("etag").and_then(Value::as_str).map(|tag| format!("\"{tag}\""));
-        let mut reply = answer::json(status, format!("{:#}\n", Value::Object(fields)).as_bytes());
+        let mut reply =
+            local_response::json(status, format!("{:#}\n", Value::Object(fields)).as_bytes());
         if let Some(etag) = etag {
             reply.0.fields.push(b"etag", etag.as_bytes());
         }

@@ -322,7 +322,7 @@ fn view(tx: &Transaction<'_>, port: u16, entry: Entry<PublicPort>) -> api::Port 
         && let Some(target) = &reservation.target
         && let Ok(id) = target.endpoint.parse::<EndpointId>()
     {
-        let (public, keys) = (tx.node.config.public_url.as_ref(), RouteKey::all(&id));
+        let (public, keys) = (tx.node.config.public_url.as_ref(), RouteKey::for_all_protocols(&id));
         let keys = keys.iter().filter(|key| target.protocols().any(|it| it == key.protocol));
         view.urls = keys.map(|key| port_url(public, key, port)).collect();
         problem = obstacle(tx, port, &reservation, &id);

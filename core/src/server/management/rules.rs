@@ -57,10 +57,10 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     let mut rule = parse(body, users, entry.object.as_ref())?;
     let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
     let valid = rule.validate(pattern.clone(), !rule.users.is_empty(), requires_tokens);
-    valid.map_err(|invalid| Error::invalid(invalid.key, invalid.why))?;
+    valid.map_err(|invalid| Error::invalid(invalid.key, invalid.message))?;
     // A node closes an endpoint whose rule has an unknown key.
     let is_unknown =
-        |key: &&Key| tx.node.oldest_version.is_some_and(|it| it.max(FIRST) < key.since);
+        |key: &&Key| tx.node.oldest_version.is_some_and(|it| it.max(FIRST) < key.since_version);
     if let Some(key) = KEYS.iter().filter(is_unknown).find(|key| key.is_set(&rule)) {
         let why = format!("nothing was changed: a node is too old for {}; upgrade it", key.name);
         return Err(Error::new(409, "unsupported_node", why));
@@ -139,7 +139,7 @@ fn parse(
     for key in KEYS {
         let stored = stored.get(key.name).and_then(Value::as_array);
         let items = match key.placeholder() {
-            Some(_) => body.list_or(key.name, key.empty())?,
+            Some(_) => body.list_or(key.name, key.empty_list_error())?,
             None => Vec::from_iter(
                 body.take(key.name, "true or false")?.map(|it: bool| format!("{it}")),
             ),
@@ -194,7 +194,8 @@ fn view(
     let requires_tokens = tx.node.config.token_ports.contains(&Port::Proxy);
     let (pattern, rules) = (EndpointPattern::parse(key).ok(), &tx.node.snapshot.rules);
     let active = pattern.and_then(|it| rule.compile(it, requires_tokens).ok());
-    let overridden = rules.in_file(key).is_some() && !active.as_ref().is_some_and(|it| it.is_ban);
+    let overridden =
+        rules.find_file_rule(key).is_some() && !active.as_ref().is_some_and(|it| it.is_ban);
     common.warnings.add("rule_overridden", overridden.then_some(OVERRIDDEN));
     common.warnings.add("rule_gap", active.filter(|_| !overridden).and_then(|it| rules.gaps(&it)));
     let lacks_provider = rule.access == Some(AccessMode::Login) && tx.node.snapshot.login.is_none();

@@ -11,7 +11,7 @@ use crate::cluster::api::management::Usage;
 use crate::cluster::management::{tenant_name, usage};
 use crate::cluster::records::{Kind, Record};
 use crate::protocols::head::quality;
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 use crate::proxy::traffic::Totals;
 use crate::server::cluster_query::Parameters;
 use crate::server::status::Paging;
@@ -141,7 +141,7 @@ fn date(text: &str, day: &str) -> Option<String> {
 fn csv(rows: &[Usage], query: &str, next: Option<String>) -> Reply {
     let mut text = format!("{}\r\n", Usage::CSV_HEADER);
     text.extend(rows.iter().map(|row| row.csv() + "\r\n"));
-    let mut reply = answer::json(200, text.as_bytes());
+    let mut reply = local_response::json(200, text.as_bytes());
     reply.0.fields.set(b"content-type", b"text/csv; charset=utf-8");
     if let Some(next) = next {
         let kept: Vec<_> = query.split('&').filter(|pair| !pair.starts_with("after=")).collect();

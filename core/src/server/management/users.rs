@@ -1,7 +1,7 @@
 //! The fields of a request that set a rule's users.
 
 use super::{Body, Error};
-use crate::access::endpoints::pasted::{clean, clean_user};
+use crate::access::endpoints::sanitize::{clean, clean_user};
 use crate::access::endpoints::users::stored_password;
 use crate::basics::prelude::*;
 use serde::Deserialize;

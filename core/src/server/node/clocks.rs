@@ -76,7 +76,12 @@ impl<'a> Clocks<'a> {
         let shift = if depends_on_time(revocation) { self.plausible_lead() } else { 0 };
         let at = revocation.at.saturating_add(shift);
         let until = revocation.until.saturating_add(self.lead(i64::MAX));
-        Revocation::lasting(revocation.of, revocation.name.clone(), at, until.saturating_sub(at))
+        Revocation::with_duration(
+            revocation.of,
+            revocation.name.clone(),
+            at,
+            until.saturating_sub(at),
+        )
     }
 
     /// Returns a clock that may be right, although it is too far ahead for `revocation` to cover.

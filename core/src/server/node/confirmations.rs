@@ -86,7 +86,7 @@ impl Confirmations {
     pub(super) fn extend(&mut self, extension: &Revocation) {
         for change in self.pending.values_mut() {
             if let Outcome::Revocation(Requested::Add(added, _)) = &mut change.outcome
-                && (added.of, &added.folded().name) == (extension.of, &extension.name)
+                && (added.of, &added.normalized().name) == (extension.of, &extension.name)
             {
                 (added.at, change.goal) = (added.at.max(extension.at), None);
             }

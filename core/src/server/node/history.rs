@@ -47,8 +47,9 @@ impl Node {
     /// for `key`.
     pub(super) fn report_route(&mut self, key: &RouteKey) {
         if self.history.is_some() {
-            let is_online =
-                RouteKey::all(&key.id).iter().any(|it| !self.routes.upstreams(it).is_empty());
+            let is_online = RouteKey::for_all_protocols(&key.id)
+                .iter()
+                .any(|it| !self.routes.upstreams(it).is_empty());
             self.send_to_history(Input::Online(key.id.clone(), is_online));
         }
     }

@@ -443,7 +443,7 @@ impl Node {
                 self.management.iter_mut().for_each(|it| it.peers.update(node, support));
             }
             // A stand-in would widen its revocation to all issuers.
-            DirectoryEntry::Revocation(one, true) if !one.is_stand_in() => {
+            DirectoryEntry::Revocation(one, true) if !one.is_placeholder() => {
                 self.send_to_revocations(RevocationsInput::Import(one));
             }
             // A newer summary follows, and each node expires revocations on its own.

@@ -156,7 +156,7 @@ impl Node {
     pub(super) fn review_endpoints_of(&mut self, rule: &str) {
         let prefix = rule.strip_suffix('*');
         let Ok(id) = prefix.unwrap_or(rule).parse::<EndpointId>() else { return };
-        for first in RouteKey::all(&id).into_iter().rev() {
+        for first in RouteKey::for_all_protocols(&id).into_iter().rev() {
             let keys = self.precedence.keys.range(first.clone()..).take_while(|key| {
                 let has_prefix = prefix.is_some() && key.id.as_str().starts_with(id.as_str());
                 key.protocol == first.protocol && (key.id == id || has_prefix)
@@ -303,7 +303,7 @@ impl Node {
     fn restrictions(&self, key: &RouteKey) -> Vec<Restriction> {
         let (id, is_tcp) = (&key.id, key.protocol != Protocol::Http);
         let rule = self.snapshot.rules.of(id);
-        let passes_through = self.snapshot.rules.passes_through(id);
+        let passes_through = self.snapshot.rules.is_passthrough(id);
         let is_blocked = if is_tcp { rule.is_some_and(Rule::needs_http) } else { passes_through };
         let needs_token = self.config.token_ports.contains(&Port::Proxy)
             && rule.is_none_or(|rule| rule.authentication == Authentication::Token);

@@ -39,7 +39,9 @@ impl Node {
             Query::Nodes(paging) => ControlPlaneData::Nodes(self.nodes(paging)),
             Query::Endpoints(paging) => ControlPlaneData::Endpoints(self.endpoints(paging, tenant)),
             Query::Endpoint(id) => {
-                let mut keys = [RouteKey::decode(id.clone())].into_iter().chain(RouteKey::all(id));
+                let mut keys = [RouteKey::decode(id.clone())]
+                    .into_iter()
+                    .chain(RouteKey::for_all_protocols(id));
                 ControlPlaneData::Endpoint(keys.find_map(|key| self.endpoint(&key)))
             }
             Query::Revocations(paging) => {

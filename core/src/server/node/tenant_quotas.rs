@@ -109,7 +109,7 @@ impl TenantQuotas {
 
     /// Returns whether the endpoint has a target for any protocol.
     fn is_online(&self, key: &RouteKey) -> bool {
-        RouteKey::all(&key.id).iter().any(|key| {
+        RouteKey::for_all_protocols(&key.id).iter().any(|key| {
             self.counted.range((key.clone(), None)..).next().is_some_and(|(own, _)| own == key)
         })
     }

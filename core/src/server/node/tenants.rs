@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::cluster::history::{Deletion, Input};
 use crate::cluster::management::{Registry, TenantState};
-use crate::proxy::answer;
+use crate::proxy::local_response;
 use crate::server::admin::{Request, Response};
 
 impl Node {
@@ -16,7 +16,7 @@ impl Node {
         if self.api_rates.take(self.clock.now(), &request) {
             return self.handle_admin_request(request);
         }
-        let reply = answer::error_with_message(Reason::QuotaExceeded, &TOO_MANY, "");
+        let reply = local_response::error_with_message(Reason::QuotaExceeded, &TOO_MANY, "");
         self.respond(request.id, Response::Http(Box::new(reply)));
     }
 

@@ -3,7 +3,7 @@
 use super::part::{Part, count_upstreams};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic::{Point, Row, Totals, Traffic};
-use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, Sparse};
+use crate::proxy::traffic::{Activity, Counts, STEP_SECONDS, STEPS, SparseCounts};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
@@ -85,7 +85,7 @@ impl<'a> Writer<'a> {
                 } else {
                     ratio(STEP_SECONDS, 1)
                 },
-                totals: Totals::new(&counts.map(Sparse::counts).unwrap_or_default()),
+                totals: Totals::new(&counts.map(SparseCounts::counts).unwrap_or_default()),
             }
         };
         (0..STEPS).rev().map(point).collect()

@@ -5,7 +5,7 @@ use super::part::{Part, Ranked, Ranking, capacity, matches};
 use super::{by_name, choice, page, window};
 use crate::basics::prelude::*;
 use crate::cluster::api::traffic as api;
-use crate::proxy::traffic::{Rank, State};
+use crate::proxy::traffic::{SortKey, State};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
@@ -20,7 +20,7 @@ pub(in crate::server) struct List {
     search: String,
     states: Option<RangeInclusive<State>>,
     /// The order of the list, or `None` to sort by name.
-    rank: Option<Rank>,
+    rank: Option<SortKey>,
     ascending: bool,
     offset: usize,
     limit: usize,
@@ -45,11 +45,11 @@ impl ClusterQuery for List {
         states.push(("attention", State::Slow..=State::Offline));
         let ranks = [
             ("name", None),
-            ("state", Some(Rank::State)),
-            ("requests", Some(Rank::Requests)),
-            ("errors", Some(Rank::Errors)),
-            ("latency", Some(Rank::Latency)),
-            ("bytes", Some(Rank::Bytes)),
+            ("state", Some(SortKey::State)),
+            ("requests", Some(SortKey::Requests)),
+            ("errors", Some(SortKey::Errors)),
+            ("latency", Some(SortKey::Latency)),
+            ("bytes", Some(SortKey::Bytes)),
         ];
         let rank = choice(parameters, "sort", &ranks)?.flatten();
         let ascending = choice(parameters, "order", &[("asc", true), ("desc", false)])?;
@@ -69,7 +69,7 @@ impl ClusterQuery for List {
         let wants_problems = self.states.as_ref().is_some_and(|states| *states.start() > State::Ok);
         let (rank, ascending) = match self.rank {
             Some(rank) if !wants_problems => (rank, self.ascending),
-            Some(_) | None => (Rank::State, !wants_problems),
+            Some(_) | None => (SortKey::State, !wants_problems),
         };
         let mut candidates = part.candidates(node, cx, (self.window, &self.search), rank);
         if !(part.truncated && self.ignores_traffic()) {

@@ -3,7 +3,7 @@
 use super::{WINDOW_DEFAULT_SECONDS, by_name, page};
 use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
-use crate::proxy::traffic::{Activity, Diagnosis, Rank, STEP_SECONDS, Sparse, State};
+use crate::proxy::traffic::{Activity, Diagnosis, STEP_SECONDS, SortKey, SparseCounts, State};
 use crate::routing::{RouteKey, Routes, TenantFilter, Upstream};
 use crate::server::cluster_query::Context;
 use crate::server::node::Node;
@@ -23,7 +23,7 @@ pub(in crate::server) struct Part {
     pub(super) total: Activity,
     pub(super) unknown_requests: u64,
     /// The steps of a time series, by how many steps ago they were.
-    pub(super) series: BTreeMap<u8, Sparse>,
+    pub(super) series: BTreeMap<u8, SparseCounts>,
     /// The latency from which a request is slow.
     pub(super) slow: Duration,
     /// The encoded routing keys for which a node has agents both with and without credentials.
@@ -62,7 +62,7 @@ impl Part {
     pub(in crate::server) fn worst(node: &Node, cx: &Context<'_>) -> Self {
         let window = WINDOW_DEFAULT_SECONDS / STEP_SECONDS;
         let mut part = Self { slow: node.slow_request, ..Self::default() };
-        let all = part.candidates(node, cx, (window, ""), Rank::State).into_iter();
+        let all = part.candidates(node, cx, (window, ""), SortKey::State).into_iter();
         // Requests for endpoints that have shut down must not displace those for online endpoints.
         let (offline, online): (Vec<_>, Vec<_>) =
             all.partition(|(_, key)| node.routes().upstreams(key).is_empty());
@@ -105,9 +105,9 @@ impl Part {
         node: &'a Node,
         cx: &Context<'_>,
         (window, search): (u64, &str),
-        rank: Rank,
+        rank: SortKey,
     ) -> Vec<(u64, &'a RouteKey)> {
-        let active = node.traffic().active(cx.tenant(), cx.now, window, rank);
+        let active = node.traffic().active_endpoints(cx.tenant(), cx.now, window, rank);
         let found: Vec<_> = active.filter(|(_, key)| matches(key, search)).collect();
         self.active = to_u64(found.len());
         self.truncated = found.len() > capacity(node);
@@ -199,18 +199,18 @@ impl Ranked<'_> {
         self.values.is_some()
     }
 
-    pub(super) fn value(&self, rank: Rank) -> Option<u64> {
+    pub(super) fn value(&self, rank: SortKey) -> Option<u64> {
         match rank {
-            Rank::State => State::ALL.iter().position(|state| *state == self.state).map(to_u64),
-            Rank::Requests => self.values.map(|values| values.requests),
-            Rank::Errors => self.values.map(|values| values.errors),
-            Rank::Latency => self.values?.latency,
-            Rank::Bytes => self.values.map(|values| values.bytes),
+            SortKey::State => State::ALL.iter().position(|state| *state == self.state).map(to_u64),
+            SortKey::Requests => self.values.map(|values| values.requests),
+            SortKey::Errors => self.values.map(|values| values.errors),
+            SortKey::Latency => self.values?.latency,
+            SortKey::Bytes => self.values.map(|values| values.bytes),
         }
     }
 
     /// Orders endpoints by `rank` and then by name. Those without a value come last.
-    pub(super) fn compare(&self, other: &Self, rank: Rank, ascending: bool) -> Ordering {
+    pub(super) fn compare(&self, other: &Self, rank: SortKey, ascending: bool) -> Ordering {
         let by_value = match (self.value(rank), other.value(rank)) {
             (Some(one), Some(other)) if ascending => one.cmp(&other),
             (one, other) => other.cmp(&one),

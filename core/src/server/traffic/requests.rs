@@ -88,7 +88,7 @@ impl Requests {
         let found = node.traffic().traces().filter(is_covered).filter(|trace| wanted(trace));
         let mut found: Vec<_> = found.enumerate().collect();
         let newest = page(&mut found, 0, limit, |(at, one), (other_at, other)| {
-            (other.ended, other_at).cmp(&(one.ended, at))
+            (other.ended_at, other_at).cmp(&(one.ended_at, at))
         });
         Self { requests: newest.iter().map(|(_, trace)| Request::new(trace, cx)).collect() }
     }
@@ -102,13 +102,13 @@ impl Requests {
 
 impl Request {
     fn new(trace: &Trace, cx: &Context<'_>) -> Self {
-        let ((outcome, diagnosis), age) = (trace.diagnose(), cx.now - trace.ended);
+        let ((outcome, diagnosis), age) = (trace.diagnose(), cx.now - trace.ended_at);
         let hop = |(attempt, node): &(Attempt, Option<String>)| {
             let (via, node, tunnel) = match attempt.target {
                 Target::Node(_) => ("link", node.clone(), None),
                 Target::Tunnel { worker, conn } => {
                     let tunnel = Some(format!("{}-{}", worker.0, conn.number()));
-                    match attempt.holder {
+                    match attempt.bypassed_node {
                         Some(_) => ("shortcut", node.clone(), tunnel),
                         None => ("tunnel", Some(cx.node.into()), tunnel),
                     }
@@ -117,14 +117,14 @@ impl Request {
             // An agent also resets a call that has no further use for the request body.
             let reset = attempt
                 .reset
-                .filter(|(_, reason)| *reason != Reason::Closed || trace.responded.is_none());
-            let ended = reset.map(|(at, _)| at).or(trace.responded).unwrap_or(trace.ended);
+                .filter(|(_, reason)| *reason != Reason::Closed || trace.responded_at.is_none());
+            let ended = reset.map(|(at, _)| at).or(trace.responded_at).unwrap_or(trace.ended_at);
             Hop {
                 via: via.into(),
                 node,
                 tunnel,
-                start_ms: millis(attempt.began - trace.began),
-                duration_ms: millis(ended - attempt.began),
+                start_ms: millis(attempt.started_at - trace.started_at),
+                duration_ms: millis(ended - attempt.started_at),
                 error: reset.map(|(_, reason)| reason.codes().code.into()),
             }
         };
@@ -145,9 +145,9 @@ impl Request {
             diagnosis: diagnosis.text,
             remedy: diagnosis.remedy.into(),
             refused_by: trace.refused_by.clone(),
-            upload_ms: millis(trace.uploaded - trace.began),
-            response_ms: trace.responded.map(|at| millis(at - trace.began)),
-            total_ms: millis(trace.ended - trace.began),
+            upload_ms: millis(trace.uploaded_at - trace.started_at),
+            response_ms: trace.responded_at.map(|at| millis(at - trace.started_at)),
+            total_ms: millis(trace.ended_at - trace.started_at),
             bytes_in: trace.bytes.0,
             bytes_out: trace.bytes.1,
             attempts: trace.attempts.iter().map(hop).collect(),

@@ -6,7 +6,7 @@ use super::{page, window};
 use crate::basics::prelude::*;
 use crate::basics::varint::to_usize;
 use crate::cluster::api::traffic as api;
-use crate::proxy::traffic::{Rank, State};
+use crate::proxy::traffic::{SortKey, State};
 use crate::server::cluster_query::{ClusterQuery, Context, Parameters, Refusal};
 use crate::server::node::Node;
 use serde::Serialize;
@@ -34,7 +34,7 @@ impl ClusterQuery for Summary {
         if cx.tenant().is_all() {
             part.unknown_requests = store.unknown_requests(cx.now, window);
         }
-        let ranks = [Rank::State, Rank::Requests, Rank::Latency, Rank::Errors];
+        let ranks = [SortKey::State, SortKey::Requests, SortKey::Latency, SortKey::Errors];
         for rank in ranks {
             let mut candidates = part.candidates(node, cx, (window, ""), rank);
             let count = capacity(node) / if part.truncated { ranks.len() } else { 1 };
@@ -78,10 +78,10 @@ impl ClusterQuery for Summary {
             states,
             traffic: writer.traffic(&part.total),
             unknown_requests: part.unknown_requests,
-            attention: top(Rank::State, &|one| one.state > State::Ok),
-            busiest: top(Rank::Requests, &|one| one.has_traffic()),
-            slowest: top(Rank::Latency, &|one| one.value(Rank::Latency).is_some()),
-            failing: top(Rank::Errors, &|one| one.value(Rank::Errors) > Some(0)),
+            attention: top(SortKey::State, &|one| one.state > State::Ok),
+            busiest: top(SortKey::Requests, &|one| one.has_traffic()),
+            slowest: top(SortKey::Latency, &|one| one.value(SortKey::Latency).is_some()),
+            failing: top(SortKey::Errors, &|one| one.value(SortKey::Errors) > Some(0)),
             series: writer.series(),
         })
     }

@@ -19,7 +19,7 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::server as http1;
 use crate::protocols::rpc;
 use crate::protocols::tunnel::{self, stage::Handshake};
-use crate::proxy::answer::Reply;
+use crate::proxy::local_response::Reply;
 use crate::server::admit::PeerQuery;
 use crate::server::connection::Inactivity;
 

@@ -19,8 +19,8 @@ use crate::protocols::resume::ResumeReason;
 use crate::protocols::rpc::{self, Reset, StreamEvent};
 use crate::protocols::tcp;
 use crate::protocols::tunnel::{self, node, stage::Stage};
-use crate::proxy::answer::{self, Reply};
-use crate::proxy::call::{self, Call, Caller, Placement, Record};
+use crate::proxy::call::{self, Call, Caller, Record, RoutingResult};
+use crate::proxy::local_response::{self, Reply};
 use crate::server::admin;
 use crate::server::admit::{self, Admission, PeerQuery};
 use crate::server::connection::{Action, Connection, Role, Step};
@@ -140,7 +140,7 @@ impl InboundLink {
 
     fn refuse(&mut self, now: Instant, reason: Reason) {
         if let Stage::Opening(handshake) = &mut self.stage {
-            handshake.reply(now, answer::error_response(reason, ""));
+            handshake.reply(now, local_response::error_response(reason, ""));
         }
         let (port, peer) = (Port::Gossip, self.peer);
         self.actions.push_back(Action::log(LogEvent::Refused {
@@ -200,7 +200,7 @@ impl InboundLink {
                 // The agent would take the end of this link for an operator's `disconnect`.
                 let record = self.calls.get(stream).map(|call| &call.record);
                 if reset.reason == Reason::Closed
-                    && record.is_some_and(|it| it.is_resumable || it.resumes)
+                    && record.is_some_and(|it| it.is_resumable || it.is_resumption)
                 {
                     reset.reason = Reason::ConnectionLost;
                 }
@@ -243,7 +243,7 @@ impl InboundLink {
                 });
                 let method = tcp::call::is_request(&head).then_some(http::Method::CONNECT);
                 let mut record = Record::new(now, String::new(), method);
-                record.resumes = crate::protocols::resume::is_attempt(&head);
+                record.is_resumption = crate::protocols::resume::is_attempt(&head);
                 record.is_udp = endpoint.protocol == crate::routing::Protocol::Udp;
                 let window = self.admission.config.limits.window_bytes;
                 let call = Call::new(Caller::Node, end, false, window, record);
@@ -287,7 +287,7 @@ impl InboundLink {
     /// Resets a call at both sides if its connection can resume through another node.
     #[cold]
     fn move_resumable(&mut self, stream: StreamId) {
-        let can_move = self.calls.get(stream).is_some_and(|call| call.can_move());
+        let can_move = self.calls.get(stream).is_some_and(|call| call.can_migrate());
         if can_move && !self.resets.holds(stream) {
             let reset = Reset { reason: ResumeReason::Moved.to_wire(), started: true };
             self.send_event(stream, StreamEvent::Reset(reset));
@@ -317,18 +317,20 @@ impl InboundLink {
         let call = CallId { worker: self.me.0, conn: self.me.1, serial: stream.0 };
         while let Some(action) = next_action(&mut self.call_actions, false) {
             match action {
-                call::Action::Route { endpoint, tried, head, end } => {
+                call::Action::Route { endpoint, failed_attempt: tried, head, end } => {
                     let sought = PendingCall { call, endpoint, tried, head, end };
                     self.actions.push_back(Action::Begin(Box::new(sought), None));
                 }
                 call::Action::ToCallee(target, event) => {
                     self.actions.push_back(Action::Ask(target, call, event));
                 }
-                call::Action::Leave(target) => self.actions.push_back(Action::Leave(target)),
-                call::Action::Avoid(target) => self.actions.push_back(Action::Avoid(target)),
-                call::Action::Busy(target) => self.actions.push_back(Action::Busy(target)),
+                call::Action::ReleaseTarget(target) => {
+                    self.actions.push_back(Action::Leave(target))
+                }
+                call::Action::AvoidTarget(target) => self.actions.push_back(Action::Avoid(target)),
+                call::Action::MarkBusy(target) => self.actions.push_back(Action::Busy(target)),
                 call::Action::ToCaller(event) => self.send_event(stream, event),
-                call::Action::Over(answered) => {
+                call::Action::Finished(answered) => {
                     let stalls = self.calls.remove(stream).map_or(0, |call| call.stalls());
                     self.actions.push_back(Action::Relayed { answered, stalls });
                 }
@@ -423,7 +425,7 @@ impl Connection for InboundLink {
         self.open(now);
     }
 
-    fn placed(&mut self, now: Instant, serial: u64, placement: Option<Placement>) -> bool {
+    fn placed(&mut self, now: Instant, serial: u64, placement: Option<RoutingResult>) -> bool {
         let (now, found) = (self.clock.advance(now), placement.ok_or(Reason::NotMine));
         let mut goes = false;
         self.with_call(StreamId(serial), |call, call_actions| {

@@ -6,7 +6,7 @@ use crate::basics::id::{ConnId, QueryId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::proxy::answer::{self, Reply};
+use crate::proxy::local_response::{self, Reply};
 use crate::routing::{Protocol, RouteKey, TenantFilter};
 use crate::server::admin::{Asker, Request, Response};
 use crate::server::check::Decision;
@@ -26,7 +26,7 @@ impl Worker {
         let (now, limits) = (self.clock.now(), &self.config.limits);
         match self.admin_requests.open(now, (self.id, asker), &mut request, limits) {
             Ok(()) => self.send_to_node(ToNode::AdminRequest(Arc::new(request))),
-            Err(reason) => self.deliver_reply(asker, answer::error_response(reason, "")),
+            Err(reason) => self.deliver_reply(asker, local_response::error_response(reason, "")),
         }
     }
 

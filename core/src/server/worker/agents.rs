@@ -105,7 +105,7 @@ impl Worker {
             let tunnels = self.authorizer.revoked_tunnels(&self.conns, revocation);
             return tunnels.filter(|agent| agent.is_serving()).count();
         }
-        let keys = revocation.name.text().parse().map(|id| RouteKey::all(&id));
+        let keys = revocation.name.text().parse().map(|id| RouteKey::for_all_protocols(&id));
         keys.iter().flatten().map(|key| self.tunnels_of(key)).sum()
     }
 

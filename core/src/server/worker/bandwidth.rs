@@ -14,8 +14,8 @@ impl Worker {
         let is_credit = matches!(event, StreamEvent::Credit(_));
         let tenant = || {
             let call = self.conns.get(id.conn)?.connection().call(id.serial)?;
-            let is_open = call.is_live() && !(is_credit && call.bodies().0.is_over());
-            call.trail.endpoint.as_ref().filter(|_| is_open).map(|key| key.id.tenant_name())
+            let is_open = call.is_in_flight() && !(is_credit && call.bodies().0.is_finished());
+            call.stats.endpoint.as_ref().filter(|_| is_open).map(|key| key.id.tenant_name())
         };
         let cx = Context { now: self.clock.now(), registry: &self.snapshot.registry };
         match self.shaper.on_callee_event(cx, (id, event), tenant) {

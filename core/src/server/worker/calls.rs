@@ -12,7 +12,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::proxy::call::{Call, Placement, Remainder};
+use crate::proxy::call::{Call, RoutingResult, UnsentBody};
 use crate::routing::{
     FailedAttempt, Failure, HEADER, Protocol, RouteKey, Target, Upstream, choose, choose_sticky,
 };
@@ -49,7 +49,7 @@ impl Worker {
         let forwarded = caller.role() != Role::Client;
         let known = caller.call(pending.call.serial);
         let mut refused_at = known.map_or(&[][..], Call::refused_at).to_vec();
-        let resumes = known.is_some_and(|call| call.record.resumes);
+        let resumes = known.is_some_and(|call| call.record.is_resumption);
         let holder = known.and_then(Call::holder_of_lost_substitute);
         if !forwarded {
             self.extend_drain_delay();
@@ -119,7 +119,10 @@ impl Worker {
             head.fields.push(HEADER.as_bytes(), endpoint.encode().as_str().as_bytes());
         }
         let watched = (has_choice || holder.is_some()).then(|| (call, endpoint.clone()));
-        if self.placed(call, Some(Placement { target, holder, endpoint, head: head.clone() })) {
+        if self.placed(
+            call,
+            Some(RoutingResult { target, bypassed_node: holder, endpoint, head: head.clone() }),
+        ) {
             self.loads.begin_for(target, holder);
             if let Some(watched) = watched {
                 self.health.watch_attempt(now, watched, chosen, (target, holder), sticky);
@@ -141,8 +144,12 @@ impl Worker {
             .partition(|target| self.links.is_healthy(now, *target, &self.loads));
         let targets = if healthy.is_empty() { others } else { healthy };
         let target = targets.get(to_usize(self.rng.below(to_u64(targets.len())))).copied();
-        let found =
-            target.map(|target| Placement { target, holder: None, endpoint, head: head.clone() });
+        let found = target.map(|target| RoutingResult {
+            target,
+            bypassed_node: None,
+            endpoint,
+            head: head.clone(),
+        });
         if let (true, Some(target)) = (self.placed(call, found), target) {
             self.loads.begin(target);
             self.counters.sent_to(target);
@@ -163,7 +170,7 @@ impl Worker {
             && tried.is_none()
             && endpoint.protocol != Protocol::Udp
             && !is_served(endpoint)
-            && RouteKey::all(&endpoint.id).iter().chain(&by_host()).any(is_served)
+            && RouteKey::for_all_protocols(&endpoint.id).iter().chain(&by_host()).any(is_served)
         {
             return self.with_connection(call.conn, |it, now| it.wrong_protocol(now, call.serial));
         }
@@ -172,7 +179,7 @@ impl Worker {
 
     /// Notifies a caller on this worker of its call's target, if any. Returns whether the call
     /// should still be sent.
-    fn placed(&mut self, call: CallId, placement: Option<Placement>) -> bool {
+    fn placed(&mut self, call: CallId, placement: Option<RoutingResult>) -> bool {
         let now = self.clock.now();
         let Some(entry) = self.conns.get_mut(call.conn) else { return false };
         let goes =
@@ -273,11 +280,11 @@ impl Worker {
 
     /// Forwards as much of a finished client's request body as the callee accepts, and keeps the
     /// rest.
-    pub(super) fn forward_remainder(&mut self, call: CallId, mut remainder: Box<Remainder>) {
+    pub(super) fn forward_remainder(&mut self, call: CallId, mut remainder: Box<UnsentBody>) {
         while let Some(event) = remainder.next() {
             self.send_to_callee(remainder.target(), call, event);
         }
-        if remainder.is_over() {
+        if remainder.is_finished() {
             self.loads.end(remainder.target());
         } else {
             self.remainders.insert(call, remainder);

@@ -7,7 +7,7 @@ use super::connections::Kind;
 use crate::access::quotas::Owner;
 use crate::basics::id::ConnId;
 use crate::interface::host::{self, Port};
-use crate::proxy::answer;
+use crate::proxy::local_response;
 use crate::routing::{RouteKey, Target};
 use crate::server::check::Check;
 use crate::server::connection::Action;
@@ -27,7 +27,7 @@ impl Worker {
             Action::Leave(target) => self.loads.end(target),
             Action::Avoid(target) => self.loads.avoid(self.clock.now(), target),
             Action::Busy(target) => {
-                if self.loads.busy(self.clock.now(), target) {
+                if self.loads.mark_busy(self.clock.now(), target) {
                     self.send_to_node(ToNode::Busy(target));
                 }
             }
@@ -77,7 +77,7 @@ impl Worker {
             Check::RateLimit(serial, address) => self.charge_address(conn, serial, address),
             Check::Online(serial, endpoint) => {
                 let status = if is_routed(&endpoint) { 200 } else { 404 };
-                self.deliver_reply((conn, Some(serial)), answer::plain(status, ""));
+                self.deliver_reply((conn, Some(serial)), local_response::plain_text(status, ""));
             }
             Check::TunnelQuota(key, claims) => self.claim(conn, key, claims),
             Check::Token(port, token, owner) => {
@@ -120,7 +120,7 @@ impl Worker {
             }
             ToWorker::Peers(peers) => self.update_peers(peers),
             ToWorker::SyncResponse { to, bytes } => {
-                self.reply(to, answer::ok(b"application/octet-stream", &bytes));
+                self.reply(to, local_response::ok(b"application/octet-stream", &bytes));
             }
             ToWorker::AdminResponse(ask, response) => self.finish_admin_request(ask, response),
             ToWorker::Gather(query, request) => self.gather(query, &request),
@@ -134,7 +134,7 @@ impl Worker {
             }
             ToWorker::Suspect(target) => self.suspect(target),
             ToWorker::Trust(target) => self.loads.trust(target),
-            ToWorker::Busy(target) => _ = self.loads.busy(self.clock.now(), target),
+            ToWorker::Busy(target) => _ = self.loads.mark_busy(self.clock.now(), target),
             ToWorker::Shed(count) => self.shed(count),
             ToWorker::DeferMoves => self.defer_moves(),
             ToWorker::AskAllToMove => self.ask_all_to_move(),

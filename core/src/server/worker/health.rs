@@ -1,7 +1,7 @@
 //! Steers calls away from unavailable agents and failing services.
 //!
-//! The worker watches each attempt, and passes the result to [outlier detection](Outliers) and to
-//! the [limit for targets that end calls early](EarlyEnds).
+//! The worker watches each attempt, and passes the result to [outlier detection](OutlierDetector)
+//! and to the [limit for targets that end calls early](FastFailureTracker).
 
 use super::outcome::{End, Outcome, PATIENCE_MIN, Stage};
 use crate::basics::id::{ConnId, InstanceId};
@@ -13,16 +13,16 @@ use crate::protocols::resume::handshake::Grant;
 use crate::protocols::resume::record::Readers;
 use crate::protocols::rpc::StreamEvent;
 use crate::routing::{
-    EarlyEnds, Ejection, Failure, Outliers, Protocol, Purpose, Rank, RouteKey, Routes, Target,
-    Upstream, Verdict,
+    AttemptKind, AttemptOutcome, Ejection, Failure, FastFailureTracker, OutlierDetector, Protocol,
+    Rank, RouteKey, Routes, Target, Upstream,
 };
 use crate::server::message::{CallId, PendingCall};
 
 /// A worker's view of the health of its targets.
 #[derive(Default, Debug)]
 pub(super) struct Health {
-    outliers: Outliers,
-    early_ends: EarlyEnds,
+    outliers: OutlierDetector,
+    early_ends: FastFailureTracker,
     /// The attempts under observation, which are those that had a choice of targets.
     attempts: SortedMap<Key, Attempt>,
     /// The connections that have opened within [`LASTING`], and when that period ends for each.
@@ -36,9 +36,9 @@ type Key = (ConnId, u64);
 struct Attempt {
     endpoint: RouteKey,
     /// The upstream that load balancing chose.
-    upstream: (Upstream, Purpose),
+    upstream: (Upstream, AttemptKind),
     /// The shortcut that carries the call instead of the link to that upstream, if any.
-    shortcut: Option<(Target, Purpose)>,
+    shortcut: Option<(Target, AttemptKind)>,
     /// Whether the client is bound to its target. Such a client could provoke errors on one copy of
     /// a service alone, so its errors do not count.
     sticky: bool,
@@ -117,14 +117,20 @@ impl Health {
                 one.weight = tunnels;
                 tunnels > 0
             });
-            self.outliers.review(now, endpoint, group, &is_healthy, &mut ranking.ranks);
+            self.outliers.update_ejections(now, endpoint, group, &is_healthy, &mut ranking.ranks);
         }
         if call.tried.is_some() || is_sticky(call) {
             // A retry has already been delayed, and a sticky client would lose its session.
             let probes = ranking.ranks.values_mut().filter(|rank| **rank == Rank::Probe);
             probes.for_each(|rank| *rank = Rank::Ejected);
         } else {
-            self.early_ends.review(now, endpoint, &upstreams, &is_healthy, &mut ranking.ranks);
+            self.early_ends.rank_targets(
+                now,
+                endpoint,
+                &upstreams,
+                &is_healthy,
+                &mut ranking.ranks,
+            );
         }
         for (target, rank) in ranking.ranks.iter_mut() {
             if *rank == Rank::Probe && self.outliers.begin_ping(now, endpoint, *target) {
@@ -150,9 +156,9 @@ impl Health {
         sticky: bool,
     ) {
         let outliers = &mut self.outliers;
-        let upstream = (chosen, outliers.begin(sent, &endpoint, chosen.place));
-        let shortcut = holder.map(|_| (target, outliers.begin(sent, &endpoint, target)));
-        self.early_ends.begin(&endpoint, chosen);
+        let upstream = (chosen, outliers.begin_attempt(sent, &endpoint, chosen.place));
+        let shortcut = holder.map(|_| (target, outliers.begin_attempt(sent, &endpoint, target)));
+        self.early_ends.count_call(&endpoint, chosen);
         let attempt = Attempt {
             endpoint,
             upstream,
@@ -228,7 +234,7 @@ impl Health {
     fn end_lasting(&mut self, now: Instant) {
         while let Some((_, key)) = self.young.pop_front_if(|(until, _)| *until <= now) {
             if let Some(attempt) = self.attempts.remove(&key) {
-                let outcome = attempt.stage.end(Verdict::Success, End::Normal);
+                let outcome = attempt.stage.end(AttemptOutcome::Success, End::Normal);
                 attempt.record(now, outcome, &mut self.outliers, &mut self.early_ends);
             }
         }
@@ -262,40 +268,47 @@ impl Attempt {
         &self,
         now: Instant,
         (verdict, end): Outcome,
-        outliers: &mut Outliers,
-        early_ends: &mut EarlyEnds,
+        outliers: &mut OutlierDetector,
+        early_ends: &mut FastFailureTracker,
     ) -> bool {
         if let Some(verdict) = verdict {
             self.record_verdict(now, verdict, outliers);
         }
         let target = self.upstream.0.place;
         match end {
-            Some(End::Early) if !self.sticky => early_ends.record(now, &self.endpoint, target),
+            Some(End::Early) if !self.sticky => {
+                early_ends.record_failure(now, &self.endpoint, target)
+            }
             Some(End::Normal) => early_ends.clear(&self.endpoint, target),
             Some(End::Early | End::Other) | None => {}
         }
         end.is_some()
     }
 
-    fn record_verdict(&self, now: Instant, mut verdict: Verdict, outliers: &mut Outliers) {
+    fn record_verdict(
+        &self,
+        now: Instant,
+        mut verdict: AttemptOutcome,
+        outliers: &mut OutlierDetector,
+    ) {
         let Self { ref endpoint, upstream: (upstream, purpose), shortcut, sticky, sent, .. } =
             *self;
-        if sticky && verdict == Verdict::Failure {
-            verdict = Verdict::Unknown;
+        if sticky && verdict == AttemptOutcome::Failure {
+            verdict = AttemptOutcome::Unknown;
         }
         if let Some((target, purpose)) = shortcut {
             outliers.record(now, endpoint, Upstream { place: target, weight: 1 }, purpose, verdict);
         }
         // The node may have other agents that can reach their service.
-        if upstream.weight > 1 && verdict == Verdict::Unreachable {
-            verdict = Verdict::Failure;
+        if upstream.weight > 1 && verdict == AttemptOutcome::Unreachable {
+            verdict = AttemptOutcome::Failure;
         }
         outliers.record(now, endpoint, upstream, purpose, verdict);
-        let has_failed = matches!(verdict, Verdict::Failure | Verdict::Unreachable);
+        let has_failed = matches!(verdict, AttemptOutcome::Failure | AttemptOutcome::Unreachable);
         // A silent target is pinged, but TCP has no request that is harmless to every service.
         if has_failed && now.since(sent) >= PATIENCE_MIN && endpoint.protocol == Protocol::Http {
             for target in shortcut.map(|(target, _)| target).into_iter().chain([upstream.place]) {
-                outliers.mark_silent(endpoint, target);
+                outliers.mark_unresponsive(endpoint, target);
             }
         }
     }

@@ -53,7 +53,7 @@ use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{self, Action, ConnectionInfo, Event, Host, Input, Notice, Port};
 use crate::interface::log_event::LogEvent;
 use crate::protocols::http1::server::Request;
-use crate::proxy::call::Remainder;
+use crate::proxy::call::UnsentBody;
 use crate::proxy::traffic::Meter;
 use crate::routing::{Loads, RouteKey, Routes};
 use authorizer::{Authorizer, Context};
@@ -90,7 +90,7 @@ pub struct Worker {
     dialed: ConnIds,
     loads: Loads,
     /// The request bodies that are still being forwarded after their clients have finished.
-    remainders: SortedMap<CallId, Box<Remainder>>,
+    remainders: SortedMap<CallId, Box<UnsentBody>>,
     health: Health,
     pings: Pings,
     /// Whether the control plane keeps a history.

@@ -5,7 +5,7 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::resume::record::Summary;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::protocols::tcp::postgres;
-use crate::routing::Verdict;
+use crate::routing::AttemptOutcome;
 use bytes::BytesMut;
 use core::time::Duration;
 use http::StatusCode;
@@ -35,7 +35,7 @@ pub(super) enum End {
 }
 
 /// The result of one stream event. Each attempt gets one verdict, at the latest with its end.
-pub(super) type Outcome = (Option<Verdict>, Option<End>);
+pub(super) type Outcome = (Option<AttemptOutcome>, Option<End>);
 
 impl Stage {
     /// Handles an event from the callee. `expects_data` returns whether the endpoint's services are
@@ -56,14 +56,14 @@ impl Stage {
                 (Some(verdict_of_reset(reset.reason)), Some(End::Other))
             }
             (_, StreamEvent::Reset(reset)) if ROUTE_ERRORS.contains(&reset.reason) => {
-                self.end(Verdict::Unknown, End::Other)
+                self.end(AttemptOutcome::Unknown, End::Other)
             }
             (_, StreamEvent::Reset(reset)) if reset.reason == Reason::ServiceReset => {
-                self.end(Verdict::Failure, End::Early)
+                self.end(AttemptOutcome::Failure, End::Early)
             }
             // `ConnectionLost` can mean a lost route, an aborted body, or a service's reset that a
             // node of version 0.1.2 has relayed. It limits the target, but must not eject it.
-            (_, StreamEvent::Reset(_)) => self.end(Verdict::Unknown, End::Early),
+            (_, StreamEvent::Reset(_)) => self.end(AttemptOutcome::Unknown, End::Early),
             // PostgreSQL has declined TLS. Only the caller knows whether the session can continue.
             (Self::Accepted { .. }, StreamEvent::Data { bytes, end: false })
                 if **bytes == *postgres::DECLINE =>
@@ -75,14 +75,14 @@ impl Stage {
             {
                 *self = Self::Established;
                 let end = client_ended.then_some(End::Normal).or(is_end.then_some(End::Early));
-                (Some(Verdict::Success), end)
+                (Some(AttemptOutcome::Success), end)
             }
             (Self::Accepted { client_ended }, _) if is_end => {
                 let verdict = match (expects_data(), client_ended) {
                     // The service may be one that only receives, such as a log collector.
-                    (false, _) => Verdict::Success,
-                    (true, true) => Verdict::Unknown,
-                    (true, false) => Verdict::Failure,
+                    (false, _) => AttemptOutcome::Success,
+                    (true, true) => AttemptOutcome::Unknown,
+                    (true, false) => AttemptOutcome::Failure,
                 };
                 (Some(verdict), Some(End::Early))
             }
@@ -100,17 +100,17 @@ impl Stage {
             (Self::Requested, StreamEvent::Reset(reset))
                 if reset.reason == Reason::UpstreamTimeout || waited >= PATIENCE_MIN =>
             {
-                self.end(Verdict::Failure, End::Other)
+                self.end(AttemptOutcome::Failure, End::Other)
             }
             (_, StreamEvent::Reset(reset))
                 if self.is_connection() && reset.reason == Reason::BadResponse =>
             {
-                ((*self != Self::Established).then_some(Verdict::Failure), Some(End::Early))
+                ((*self != Self::Established).then_some(AttemptOutcome::Failure), Some(End::Early))
             }
             (Self::Established, StreamEvent::Reset(_) | StreamEvent::Data { end: true, .. }) => {
                 (None, Some(End::Normal))
             }
-            (_, StreamEvent::Reset(_)) => self.end(Verdict::Unknown, End::Other),
+            (_, StreamEvent::Reset(_)) => self.end(AttemptOutcome::Unknown, End::Other),
             (Self::Accepted { .. }, StreamEvent::Data { end: true, .. }) => {
                 *self = Self::Accepted { client_ended: true };
                 (None, None)
@@ -150,7 +150,7 @@ impl Stage {
     }
 
     /// Ends the observation. `verdict` applies unless the attempt already has one.
-    pub(super) fn end(self, verdict: Verdict, end: End) -> Outcome {
+    pub(super) fn end(self, verdict: AttemptOutcome, end: End) -> Outcome {
         (matches!(self, Self::Requested | Self::Accepted { .. }).then_some(verdict), Some(end))
     }
 
@@ -172,26 +172,26 @@ impl Stage {
             (None, None)
         } else if head.status.is_server_error() || grpc.is_some_and(|it| GRPC_ERRORS.contains(&it))
         {
-            (Some(Verdict::Failure), Some(End::Other))
+            (Some(AttemptOutcome::Failure), Some(End::Other))
         } else if head.status.is_client_error() || grpc.is_some() || switches && end {
-            (Some(Verdict::Success), Some(End::Early))
+            (Some(AttemptOutcome::Success), Some(End::Early))
         } else if switches && is_tcp() {
             *self = Self::Accepted { client_ended: false };
             (None, None)
         } else {
             *self = if switches { Self::Established } else { Self::Body };
-            (Some(Verdict::Success), end.then_some(End::Normal))
+            (Some(AttemptOutcome::Success), end.then_some(End::Normal))
         }
     }
 }
 
-fn verdict_of_reset(reason: Reason) -> Verdict {
+fn verdict_of_reset(reason: Reason) -> AttemptOutcome {
     if matches!(reason, Reason::ServiceUnreachable | Reason::Paused) {
-        Verdict::Unreachable
+        AttemptOutcome::Unreachable
     } else if matches!(reason, Reason::BadResponse | Reason::UpstreamTimeout) {
-        Verdict::Failure
+        AttemptOutcome::Failure
     } else {
-        Verdict::Unknown
+        AttemptOutcome::Unknown
     }
 }
 

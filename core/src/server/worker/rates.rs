@@ -138,7 +138,7 @@ impl Worker {
     /// can belong to the connection's next request by now.
     fn is_abandoned(&self, charge: &Charge) -> bool {
         let call = self.conns.get(charge.conn).and_then(|it| it.connection().call(charge.serial));
-        charge.call.is_some() && !call.is_some_and(Call::is_seeking)
+        charge.call.is_some() && !call.is_some_and(Call::is_routing)
     }
 
     /// Sends pending rate limit usage to the control plane.

@@ -55,7 +55,7 @@ impl Worker {
         let changed = ports.changes_since(&before.ports).into_iter();
         let changed =
             changed.flat_map(|key| ports.get(key).into_iter().chain(before.ports.get(key)));
-        let of_ports = changed.flat_map(|port| RouteKey::all(&port.endpoint));
+        let of_ports = changed.flat_map(|port| RouteKey::for_all_protocols(&port.endpoint));
         let keys = keys.chain(of_ports.filter(|key| key.protocol != Protocol::Http));
         for key in keys.collect::<SortedSet<_>>() {
             let tunnels = self.serving.range((key.clone(), 0)..=(key.clone(), u64::MAX));
@@ -72,7 +72,8 @@ impl Worker {
         }
         let Self { refusals, snapshot, conns, .. } = self;
         refusals.retain_rules(|rule| {
-            snapshot.rules.in_file(rule).is_some() || snapshot.registry.rules.get(rule).is_some()
+            snapshot.rules.find_file_rule(rule).is_some()
+                || snapshot.registry.rules.get(rule).is_some()
         });
         for conn in conns.ids().collect::<Vec<_>>() {
             if let Some(entry) = conns.get_mut(conn) {

@@ -17,7 +17,7 @@ impl Worker {
             for (attempt, node) in &mut trace.attempts {
                 let holder = match attempt.target {
                     Target::Node(instance) => Some(instance),
-                    Target::Tunnel { .. } => attempt.holder,
+                    Target::Tunnel { .. } => attempt.bypassed_node,
                 };
                 *node = holder.and_then(|instance| self.links.node_name(instance));
             }

@@ -75,7 +75,8 @@ mod tests {
     fn check(rule: &str, password: &str, deadline: u64) -> PasswordCheck {
         let (mut users, rule) = (Users::default(), EndpointPattern::parse(rule).unwrap());
         add_user(&mut users, "ann:$apr1$H6uskkkW$LyEjAbLzPSldSIGrphZ///").unwrap();
-        let Lookup::Check(mut check) = look_up(&users, format!("ann:{password}").as_bytes(), &rule)
+        let Lookup::NeedsHashCheck(mut check) =
+            look_up(&users, format!("ann:{password}").as_bytes(), &rule)
         else {
             panic!("the password is hashed");
         };

@@ -5,7 +5,7 @@
 
 use super::names::{is_secret, is_secret_object, is_secret_parameter};
 use crate::inspector::parts::find;
-use pico_core::internal::invite::invite_starts;
+use pico_core::internal::invite::invite_offsets;
 use std::ops::Range;
 
 /// The position of a credential.
@@ -218,7 +218,7 @@ fn token_offset(word: &[u8]) -> Option<usize> {
     }
     let has_prefix = TOKEN_PREFIXES.iter().any(|prefix| word.starts_with(prefix.as_bytes()));
     let jwt = || find(word, b"eyJ").filter(|at| word[*at..].split(|it| *it == b'.').count() >= 3);
-    has_prefix.then_some(0).or_else(jwt).or_else(|| invite_starts(word).next())
+    has_prefix.then_some(0).or_else(jwt).or_else(|| invite_offsets(word).next())
 }
 
 /// Returns how many bytes of a word that follows a backslash belong to a JSON escape.

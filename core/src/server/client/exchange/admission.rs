@@ -10,7 +10,7 @@ use crate::basics::reason::Reason;
 use crate::interface::host::Port;
 use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume;
-use crate::proxy::answer::Reply;
+use crate::proxy::local_response::Reply;
 use crate::routing::EndpointId;
 use crate::server::admin::Intake;
 use crate::server::admit::{Admission, Credentials, Refusal, Visit, check_request};
@@ -210,7 +210,7 @@ impl Exchange {
         let applies = match decision {
             // The request may have been answered while it waited for a rate limit.
             Decision::Quota(serial, _) => {
-                let is_seeking = self.request.call.as_ref().is_some_and(|call| call.is_seeking());
+                let is_seeking = self.request.call.as_ref().is_some_and(|call| call.is_routing());
                 *serial == self.serial && (is_seeking || self.request.suspended.is_some())
             }
             Decision::Password(serial, _)

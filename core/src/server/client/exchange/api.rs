@@ -9,8 +9,8 @@ use crate::interface::host::Port;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::server::Request;
 use crate::protocols::rpc::StreamEvent;
-use crate::proxy::answer::{self, Reply};
 use crate::proxy::call;
+use crate::proxy::local_response::{self, Reply};
 use crate::server::admin::{Intake, Next};
 use crate::server::check::{Check, Decision};
 use crate::server::client::Client;
@@ -42,7 +42,7 @@ impl Exchange {
         self.open(client, request.end, request.upgrade, record);
         self.describe(None, head.target());
         if let Some(call) = &mut self.request.call {
-            call.trail.exclude();
+            call.stats.exclude();
         }
         if let Some(reason) = client.admission.full {
             self.refuse(client, reason);
@@ -50,7 +50,7 @@ impl Exchange {
         }
         let next = match head.target().strip_prefix(PATH).unwrap_or_default() {
             // The dashboard's URLs are relative to the directory.
-            b"" => OwnRequest::Answer(answer::moved(308, b"api/")),
+            b"" => OwnRequest::Answer(local_response::redirect(308, b"api/")),
             rest => {
                 let head = RequestHead::new(head.method.clone(), rest, head.fields.clone());
                 OwnRequest::Api(Box::new(Intake::new(Port::Proxy, Request { head, ..*request })))

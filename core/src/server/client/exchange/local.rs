@@ -8,9 +8,9 @@ use crate::interface::log_event::LogEvent;
 use crate::protocols::head::{Fields, ResponseHead};
 use crate::protocols::http1::rules;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::proxy::answer::{self, Reply};
-use crate::proxy::call::{self, Response};
+use crate::proxy::call::{self, ResponseProgress};
 use crate::proxy::error_page;
+use crate::proxy::local_response::{self, Reply};
 use crate::routing::EndpointId;
 use crate::server::admit::Refusal;
 use crate::server::client::Client;
@@ -55,9 +55,9 @@ impl Exchange {
                 // The only 401 with a header of its own is the HTTP Basic challenge.
                 let wants_password = reason == Reason::Unauthenticated && hint.is_some();
                 let why = if wants_password {
-                    &answer::PASSWORD_REQUIRED
+                    &local_response::PASSWORD_REQUIRED
                 } else {
-                    answer::message(&reason)
+                    local_response::message(&reason)
                 };
                 self.send_error(client, (reason, why), hint);
                 self.blame_rule(client, endpoint, reason);
@@ -99,7 +99,7 @@ impl Exchange {
 
     /// Sends an error response, or aborts the response if it has already started.
     pub(super) fn refuse(&mut self, client: &mut Client, reason: Reason) {
-        self.refuse_with(client, reason, answer::message(&reason));
+        self.refuse_with(client, reason, local_response::message(&reason));
     }
 
     /// Refuses the request with a custom error message, or aborts the response if it has already
@@ -107,7 +107,7 @@ impl Exchange {
     pub(super) fn refuse_with(&mut self, client: &mut Client, reason: Reason, why: &dyn Display) {
         let Some(call) = &mut self.request.call else { return };
         call.cancel(Reason::Canceled, &mut client.call_actions);
-        if call.response() > Response::Interim {
+        if call.response() > ResponseProgress::Interim {
             let cut = StreamEvent::Reset(Reset { reason, started: true });
             return client.call_actions.push_back(call::Action::ToCaller(cut));
         }
@@ -142,7 +142,11 @@ impl Exchange {
         hint: Option<(&'static str, String)>,
     ) {
         let Some(call) = &self.request.call else { return };
-        let build = if self.request.grpc { answer::grpc } else { answer::error_with_message };
+        let build = if self.request.grpc {
+            local_response::grpc_error
+        } else {
+            local_response::error_with_message
+        };
         let mut reply = build(reason, why, &call.record.id);
         if let Some((name, value)) = hint {
             reply.0.fields.set(name.as_bytes(), value.as_bytes());
@@ -150,7 +154,7 @@ impl Exchange {
         if self.can_send_page(client) {
             reply = self.page(client, reply.0, (reason, why));
         } else {
-            error_page::mark_json(&mut reply.0);
+            error_page::add_vary_header(&mut reply.0);
         }
         self.answer(client, reply, Some(reason));
     }
@@ -168,8 +172,8 @@ impl Exchange {
             return false;
         }
         let id = self.request.call.as_ref().map_or("", |call| call.record.id.as_str());
-        let (head, _) = answer::error_response(reason, "");
-        let text = error_page::Text { title, message: &error_page::sentence(why), html };
+        let (head, _) = local_response::error_response(reason, "");
+        let text = error_page::Text { title, message: &error_page::to_sentence(why), html };
         let reply =
             error_page::render(&client.admission.snapshot.error_page, head, reason, &text, id);
         self.answer(client, reply, Some(reason));
@@ -185,14 +189,14 @@ impl Exchange {
     ) -> bool {
         let Some(reason) = agent_error(head) else { return false };
         if !self.can_send_page(client) {
-            error_page::mark_json(head);
+            error_page::add_vary_header(head);
             return false;
         }
         let Some(call) = self.request.call.as_mut().filter(|call| call.awaits_response()) else {
             return false;
         };
         call.cancel(Reason::Canceled, &mut client.call_actions);
-        let (mut own, _) = answer::error_response(reason, "");
+        let (mut own, _) = local_response::error_response(reason, "");
         for name in ["www-authenticate", "allow"] {
             if let Some(value) = head.fields.get(name) {
                 own.fields.set(name.as_bytes(), value);

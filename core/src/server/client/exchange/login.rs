@@ -200,7 +200,9 @@ impl Exchange {
         let Some(login) = &self.request.login else { return false };
         let (session, can_redirect) = (login.session().cloned(), login.visitor.start.is_some());
         let is_refusal = matches!(head.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN);
-        let Some(mut groups) = is_refusal.then(|| wire::read_mark(&head.fields)).flatten() else {
+        let Some(mut groups) =
+            is_refusal.then(|| wire::read_login_required(&head.fields)).flatten()
+        else {
             return false;
         };
         let Some(call) = self.request.call.as_mut().filter(|call| call.awaits_response()) else {
@@ -279,7 +281,7 @@ impl Exchange {
     fn end_session(&mut self, client: &mut Client, error: &Error) {
         let retry = self.request.login.take().and_then(|login| login.retry_url());
         let Some(call) = &mut self.request.call else { return };
-        if call.response() > crate::proxy::call::Response::Interim {
+        if call.response() > crate::proxy::call::ResponseProgress::Interim {
             return self.refuse(client, error.reason());
         }
         call.cancel(Reason::Canceled, &mut client.call_actions);

@@ -10,8 +10,8 @@ use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::rules;
 use crate::protocols::http2;
 use crate::protocols::rpc::{Reset, StreamEvent};
-use crate::proxy::answer;
-use crate::proxy::call::{self, Placement, Response};
+use crate::proxy::call::{self, ResponseProgress, RoutingResult};
+use crate::proxy::local_response;
 use crate::routing::{Protocol, RouteKey};
 use crate::server::access::Access;
 use crate::server::client::Client;
@@ -41,7 +41,7 @@ impl Exchange {
                 if let Some(access) = access {
                     head.fields.push(rules::USER_HEADER.as_bytes(), access.user().as_bytes());
                 }
-                let key = RouteKey { protocol: Protocol::of(&head), id: endpoint };
+                let key = RouteKey { protocol: Protocol::from_request(&head), id: endpoint };
                 return call.begin(client.clock.now(), key, *head, false, &mut client.call_actions);
             }
         };
@@ -95,17 +95,17 @@ impl Exchange {
                     return Some(event);
                 }
                 call::Action::Refuse(reason) => self.refuse(client, reason),
-                call::Action::Route { endpoint, tried, head, end } => {
+                call::Action::Route { endpoint, failed_attempt: tried, head, end } => {
                     let call = client.call(self.next_serial());
                     let pending = PendingCall { call, endpoint, tried, head, end };
                     let token = self.subject(client);
                     client.actions.push_back(Action::Begin(Box::new(pending), token));
                 }
                 call::Action::ToCallee(..)
-                | call::Action::Leave(_)
-                | call::Action::Avoid(_)
-                | call::Action::Busy(_)
-                | call::Action::Over(_) => client.carry_out(self.serial, action),
+                | call::Action::ReleaseTarget(_)
+                | call::Action::AvoidTarget(_)
+                | call::Action::MarkBusy(_)
+                | call::Action::Finished(_) => client.carry_out(self.serial, action),
             }
         }
         None
@@ -117,9 +117,9 @@ impl Exchange {
         match &self.request.call {
             Some(call)
                 if core::mem::take(&mut self.request.can_end_with_status)
-                    && call.response() < Response::Ended =>
+                    && call.response() < ResponseProgress::Ended =>
             {
-                StreamEvent::Trailers(answer::grpc_status(
+                StreamEvent::Trailers(local_response::grpc_status(
                     reset.reason,
                     &reset.reason,
                     &call.record.id,
@@ -159,7 +159,7 @@ impl Exchange {
         &mut self,
         client: &mut Client,
         serial: u64,
-        placement: Option<Placement>,
+        placement: Option<RoutingResult>,
     ) -> bool {
         let found = placement.ok_or(client.admission.no_upstream_reason());
         let call = self.request.call.as_mut().filter(|_| serial == self.serial);

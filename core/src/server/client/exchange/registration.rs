@@ -92,7 +92,7 @@ impl Exchange {
     fn open_refused(&mut self, client: &mut Client, end: bool, record: Record) {
         self.open(client, end, false, record);
         if let Some(call) = &mut self.request.call {
-            call.trail.hide();
+            call.stats.hide();
         }
     }
 }

@@ -31,12 +31,12 @@ impl Exchange {
             record.path = way.name().into();
         }
         record.client = origin.client.or(Some(peer.ip().to_canonical()));
-        record.resumes = resumption.is_some_and(Request::is_resumption);
+        record.is_resumption = resumption.is_some_and(Request::is_resumption);
         record.is_udp = transport == TransportProtocol::Udp;
         self.open(client, false, true, record);
         let name = endpoint.as_ref().map_or("", EndpointId::as_str);
         let mut request = call::request(transport, name, origin, &id);
-        let protocol = Protocol::of(&request);
+        let protocol = Protocol::from_request(&request);
         self.describe(endpoint.clone().ok().map(|id| RouteKey { protocol, id }), b"");
         if let Some(resumption) = resumption {
             resumption.write(&mut request.fields);

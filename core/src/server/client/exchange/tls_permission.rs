@@ -6,7 +6,7 @@ use super::{Exchange, Reuse};
 use crate::basics::reason::Reason;
 use crate::protocols::head::RequestHead;
 use crate::protocols::http1::server::Request;
-use crate::proxy::answer;
+use crate::proxy::local_response;
 use crate::routing::{EndpointId, host_name, host_of};
 use crate::server::check::Check;
 use crate::server::client::Client;
@@ -55,7 +55,7 @@ impl Exchange {
         let record = client.record(&request.head);
         self.open(client, request.end, request.upgrade, record);
         if let Some(call) = &mut self.request.call {
-            call.trail.exclude();
+            call.stats.exclude();
         }
         if let Some(reason) = client.admission.full {
             self.refuse(client, reason);
@@ -65,8 +65,8 @@ impl Exchange {
         let parameters = Parameters::read(core::str::from_utf8(query).unwrap_or_default());
         let name = parameters.ok().and_then(|mut all| all.take("domain")).unwrap_or_default();
         match client.permission(&name.to_ascii_lowercase()) {
-            Permission::Granted => self.answer(client, answer::plain(200, ""), None),
-            Permission::Denied => self.answer(client, answer::plain(404, ""), None),
+            Permission::Granted => self.answer(client, local_response::plain_text(200, ""), None),
+            Permission::Denied => self.answer(client, local_response::plain_text(404, ""), None),
             Permission::IfOnline(endpoint) => {
                 let check = Check::Online(self.next_serial(), endpoint);
                 self.suspend(client, check, Suspended::Reply);

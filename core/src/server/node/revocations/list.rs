@@ -33,7 +33,7 @@ impl List {
     }
 
     pub(super) fn is_expired(&self, revocation: &Revocation) -> bool {
-        revocation.lapses_at() <= self.now
+        revocation.expires_at() <= self.now
     }
 
     pub(super) fn contains(&self, revocation: &Revocation) -> bool {
@@ -57,7 +57,7 @@ impl List {
     pub(super) fn insert(&mut self, revocation: &Revocation) -> bool {
         let set = if self.is_expired(revocation) { &mut self.expired } else { &mut self.active };
         set.apply(&Change::Add(revocation.clone()));
-        self.by_expiry.insert((revocation.lapses_at(), Some(revocation.clone())))
+        self.by_expiry.insert((revocation.expires_at(), Some(revocation.clone())))
     }
 
     /// Removes a revocation. Returns `false` if it is not in the list.
@@ -65,7 +65,7 @@ impl List {
         let change = Change::Remove(revocation.clone());
         self.active.apply(&change);
         self.expired.apply(&change);
-        self.by_expiry.remove(&(revocation.lapses_at(), Some(revocation.clone())))
+        self.by_expiry.remove(&(revocation.expires_at(), Some(revocation.clone())))
     }
 
     /// Returns the revocation that expired first, if the list is over its limit.
@@ -79,10 +79,13 @@ impl List {
     pub(super) fn named(&self, of: Revoked, name: &TokenName) -> Vec<Revocation> {
         let sets = [self.expired.all(), self.active.all()].into_iter();
         if of == Revoked::Subject && name.text().contains('@') {
-            let folded = name.folded();
-            sets.flatten().filter(|it| it.of == of && it.name.folded() == folded).cloned().collect()
+            let folded = name.normalized();
+            sets.flatten()
+                .filter(|it| it.of == of && it.name.normalized() == folded)
+                .cloned()
+                .collect()
         } else {
-            sets.flat_map(|set| set.range(Revocation::named(of, name))).cloned().collect()
+            sets.flat_map(|set| set.range(Revocation::range_for_name(of, name))).cloned().collect()
         }
     }
 

@@ -152,7 +152,7 @@ impl Revocations {
         let has_verifier = !self.token_ports.is_empty() || self.login_issuer.is_some();
         if revocation.of != Revoked::Tunnels && has_verifier {
             let change = if is_active { Change::Add } else { Change::Remove };
-            self.changes.push(change(revocation.folded()));
+            self.changes.push(change(revocation.normalized()));
         }
     }
 

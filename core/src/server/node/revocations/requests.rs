@@ -11,7 +11,7 @@ use crate::cluster::api::management::Warnings;
 use crate::cluster::management::Registry;
 use crate::cluster::records::{self, Kind};
 use crate::interface::host::Port;
-use crate::proxy::answer;
+use crate::proxy::local_response;
 use crate::server::admin::{Request, Response};
 use crate::server::node::Node;
 use crate::server::node::confirmations::Outcome;
@@ -140,7 +140,7 @@ impl Node {
                 let named = list.named(revocation.of, &revocation.name);
                 if named
                     .iter()
-                    .any(|it| it.until > revocation.until && revocation.lapses_at() < u64::MAX)
+                    .any(|it| it.until > revocation.until && revocation.expires_at() < u64::MAX)
                 {
                     receipt.warnings.add("revocation_outlasted", [OUTLASTED]);
                 }
@@ -241,7 +241,7 @@ fn misspelling(Revocation { of, name, .. }: &Revocation, objects: &Registry) -> 
 
 /// Returns an error response with the message `why`.
 fn refusal(reason: Reason, why: &str) -> Response {
-    let (head, body) = answer::error_with_message(reason, &why, "");
+    let (head, body) = local_response::error_with_message(reason, &why, "");
     Response::Json(head.status.as_u16(), body.freeze())
 }
 

@@ -15,7 +15,7 @@ use crate::interface::log_event::LogEvent;
 use crate::protocols::head::ResponseHead;
 use crate::protocols::http1::server as http1;
 use crate::protocols::tcp;
-use crate::proxy::answer;
+use crate::proxy::local_response;
 use crate::routing::Protocol;
 use crate::server::access::Lease;
 use crate::server::admit::Admitted;
@@ -65,7 +65,7 @@ impl AgentConnection {
     pub(super) fn claim(&mut self, now: Instant, admitted: Admitted) {
         let registry = &self.admission.snapshot.registry;
         if registry.is_pending {
-            let reply = answer::error_with_message(Reason::Overloaded, &PENDING, "");
+            let reply = local_response::error_with_message(Reason::Overloaded, &PENDING, "");
             return self.postpone(now, &admitted, (Reason::Overloaded, Cause::Overloaded), reply);
         }
         let is_suspended = admitted.token.as_ref().is_some_and(|(_, it)| it.is_suspended());
@@ -82,7 +82,7 @@ impl AgentConnection {
         let limits = registry.tunnel_limits(admitted.key.id.tenant_name());
         if admitted.shortcut.is_some() && limits.is_some_and(|it| it.tunnels.is_some()) {
             // The shortcut could take the tunnel that one of the tenant's agents needs.
-            let reply = answer::error_response(Reason::QuotaExceeded, "");
+            let reply = local_response::error_response(Reason::QuotaExceeded, "");
             let why = (Reason::QuotaExceeded, Cause::QuotaExceeded);
             return self.postpone(now, &admitted, why, reply);
         } else if claims.is_empty() && (limits.is_none() || admitted.shortcut.is_some()) {
@@ -99,7 +99,7 @@ impl AgentConnection {
         let Waiting::Quotas(admitted) = *waiting else { return };
         let Err(limit) = result else { return self.register(now, admitted) };
         let reason = Reason::QuotaExceeded;
-        let reply = answer::error_with_message(reason, &limit, "");
+        let reply = local_response::error_with_message(reason, &limit, "");
         match limit {
             Limit::Node(_) => {
                 let token = admitted.token.as_ref().map(|(token, _)| token);
@@ -179,7 +179,7 @@ impl AgentConnection {
     fn refuse(&mut self, now: Instant, reason: Reason) {
         let event =
             LogEvent::Refused { port: Port::Upstream, peer: self.peer, reason, suppressed: 0 };
-        self.refuse_with(now, answer::error_response(reason, ""), event);
+        self.refuse_with(now, local_response::error_response(reason, ""), event);
     }
 
     /// Refuses an agent's handshake, and logs the endpoint and the token's subject, which may be
@@ -195,7 +195,7 @@ impl AgentConnection {
         self.actions.extend(admitted.refusal(token, reason));
         let (endpoint, subject, peer) = (admitted.key.id.to_string(), subject.into(), self.peer);
         let event = LogEvent::AgentRefused { endpoint, subject, peer, reason, suppressed: 0 };
-        self.refuse_with(now, answer::error_response(reason, ""), event);
+        self.refuse_with(now, local_response::error_response(reason, ""), event);
     }
 
     /// Refuses an authorized agent with a response that makes the agent retry.
@@ -204,7 +204,7 @@ impl AgentConnection {
         now: Instant,
         admitted: &Admitted,
         (reason, cause): (Reason, Cause),
-        reply: answer::Reply,
+        reply: local_response::Reply,
     ) {
         let (token, subject) =
             admitted.token.as_ref().map(|(it, access)| (it, access.name())).unzip();
@@ -215,7 +215,7 @@ impl AgentConnection {
         self.refuse_with(now, reply, event);
     }
 
-    fn refuse_with(&mut self, now: Instant, reply: answer::Reply, event: LogEvent) {
+    fn refuse_with(&mut self, now: Instant, reply: local_response::Reply, event: LogEvent) {
         if let Stage::Opening(handshake) = &mut self.stage {
             handshake.reply(now, reply);
         }
@@ -224,9 +224,9 @@ impl AgentConnection {
 }
 
 /// Returns the response to an agent of a suspended tenant. With status 403, the agent would exit.
-fn suspension() -> answer::Reply {
-    let json = answer::error_body(&SUSPENDED, "tenant_suspended", "");
-    let mut reply = answer::json(423, json.as_bytes());
+fn suspension() -> local_response::Reply {
+    let json = local_response::error_body(&SUSPENDED, "tenant_suspended", "");
+    let mut reply = local_response::json(423, json.as_bytes());
     reply.0.fields.push(b"retry-after", b"1");
     reply
 }

@@ -12,7 +12,9 @@ use super::connections::{Connections, Kind};
 use crate::access::auth::index::Index;
 use crate::access::auth::principal::{Principal, TokenError};
 use crate::access::auth::{Token, TokenName};
-use crate::access::endpoints::passwords::{PasswordCheck, PasswordResult, Passwords, Progress};
+use crate::access::endpoints::passwords::{
+    CheckStatus, PasswordCheck, PasswordChecker, PasswordResult,
+};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -38,7 +40,7 @@ use tokens::{Lookup, Tokens};
 #[derive(Debug)]
 pub(super) struct Authorizer {
     tokens: Tokens,
-    passwords: Passwords<Request>,
+    passwords: PasswordChecker<Request>,
     logins: Logins,
     /// The revocations that the verifier cannot apply: those of endpoints, and of sessions.
     revoked: Index,
@@ -94,7 +96,7 @@ impl Authorizer {
     pub(super) fn new(seed: &Seed) -> Self {
         Self {
             tokens: Tokens::default(),
-            passwords: Passwords::new(),
+            passwords: PasswordChecker::new(),
             logins: Logins::new(seed),
             revoked: Index::default(),
             postdated: Postdated::default(),
@@ -130,10 +132,10 @@ impl Authorizer {
     ) {
         check.tenant = cx.snapshot.registry.tenant_of(&check.rule);
         match self.passwords.check(cx.now, check, request) {
-            Progress::Decided(result) => {
+            CheckStatus::Decided(result) => {
                 cx.decide(request.0, &Decision::Password(request.1, result));
             }
-            Progress::Waiting(check) => {
+            CheckStatus::Waiting(check) => {
                 cx.actions.extend(check.map(|it| ToDriver::CheckPassword(it).send()));
             }
         }

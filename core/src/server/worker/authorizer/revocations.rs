@@ -71,7 +71,7 @@ impl Authorizer {
         conns: &'a Connections,
         revocation: &Revocation,
     ) -> impl Iterator<Item = &'a AgentConnection> {
-        let extended = self.postdated.extend(&revocation.folded());
+        let extended = self.postdated.extend(&revocation.normalized());
         let agents = self.holders.find(&extended).into_iter().filter_map(|conn| conns.agent(conn));
         agents.filter(move |agent| agent.is_revoked_by(&extended))
     }

@@ -79,7 +79,8 @@ impl Authorizer {
             self.close_tenant(cx, name, withdrawal);
         }
         for (_, id, is_kept) in credentials {
-            let revocation = Revocation::lasting(Revoked::Token, grants::with_issuer(id), 0, 0);
+            let revocation =
+                Revocation::with_duration(Revoked::Token, grants::with_issuer(id), 0, 0);
             for conn in self.holders.find(&revocation) {
                 if is_kept {
                     self.verify_connection_again(cx, conn);
@@ -150,7 +151,8 @@ impl Authorizer {
                     .and_then(TokenName::issuer)
                     .map_or_else(|| id.clone(), |issuer| id.with_issuer(&issuer));
                 let lasts = seconds(grant.lasts.as_secs().saturating_add(2 * CLOCK_SKEW));
-                let revocation = Revocation::lasting(Revoked::Token, id, seconds(deleted), lasts);
+                let revocation =
+                    Revocation::with_duration(Revoked::Token, id, seconds(deleted), lasts);
                 cx.actions.push_back(ToNode::Revoked(revocation).send());
             }
         }

@@ -9,7 +9,7 @@ use crate::parse::suggest::unknown;
 use crate::transport::tls::ClientTls;
 use pico_core::agent::{HostHeader, PathPrefix};
 use pico_core::internal::agent::HeaderRules;
-use pico_core::internal::rules::{clean, literal_path};
+use pico_core::internal::rules::{check_literal_path, clean};
 
 /// The settings of a route, before they are checked against each other.
 #[derive(Clone, Default, Debug)]
@@ -133,7 +133,7 @@ fn prefix(text: &str) -> Result<PathPrefix, String> {
     if !text.starts_with('/') && bare.contains(':') {
         return Err("expected a fixed path such as /api, without a host or parameters".into());
     }
-    literal_path(&format!("/{bare}"))?;
+    check_literal_path(&format!("/{bare}"))?;
     PathPrefix::parse(&format!("/{bare}")).ok_or_else(|| {
         format!(
             "expected a path of whole segments and at most 256 bytes, such as /api or /api/v1, \

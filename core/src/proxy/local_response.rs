@@ -53,7 +53,7 @@ pub(crate) fn error_body(why: &dyn Display, code: &str, request_id: &str) -> Str
 }
 
 /// Builds the error response for a gRPC call: headers only, with no body (see `spec/errors.md`).
-pub(crate) fn grpc(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
+pub(crate) fn grpc_error(reason: Reason, why: &dyn Display, request_id: &str) -> Reply {
     let mut fields = grpc_status(reason, why, request_id);
     fields.push_front(b"content-type", b"application/grpc");
     (ResponseHead::new(StatusCode::OK, b"OK", fields), BytesMut::new())
@@ -79,8 +79,8 @@ pub(crate) fn page(written: &RenderedPage) -> Reply {
     fields.push(b"content-type", written.kind.as_bytes());
     fields.push(b"cache-control", b"no-store");
     fields.push(b"x-content-type-options", b"nosniff");
-    fields.push(b"content-security-policy", POLICY.as_bytes());
-    sized(StatusCode::OK, fields, &written.bytes)
+    fields.push(b"content-security-policy", CONTENT_SECURITY_POLICY.as_bytes());
+    with_content_length(StatusCode::OK, fields, &written.bytes)
 }
 
 /// Builds the response to an admin request from JSON that the control plane or another node wrote.
@@ -89,11 +89,15 @@ pub(crate) fn json(status: u16, bytes: &[u8]) -> Reply {
     fields.push(b"content-type", b"application/json");
     fields.push(b"cache-control", b"no-store");
     fields.push(b"x-content-type-options", b"nosniff");
-    sized(StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY), fields, bytes)
+    with_content_length(
+        StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_GATEWAY),
+        fields,
+        bytes,
+    )
 }
 
 /// Builds a plain-text response.
-pub(crate) fn plain(status: u16, text: &str) -> Reply {
+pub(crate) fn plain_text(status: u16, text: &str) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
     fields.push(b"content-type", b"text/plain; charset=utf-8");
     respond(status, fields, text)
@@ -101,11 +105,11 @@ pub(crate) fn plain(status: u16, text: &str) -> Reply {
 
 /// Builds an empty 200 response.
 pub(crate) fn empty() -> Reply {
-    sized(StatusCode::OK, Fields::with_capacity(1, 32), b"")
+    with_content_length(StatusCode::OK, Fields::with_capacity(1, 32), b"")
 }
 
 /// Builds a redirect to `location`.
-pub(crate) fn moved(status: u16, location: &[u8]) -> Reply {
+pub(crate) fn redirect(status: u16, location: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 48 + location.len());
     fields.push(b"location", location);
     respond(status, fields, "")
@@ -115,15 +119,15 @@ pub(crate) fn moved(status: u16, location: &[u8]) -> Reply {
 pub(crate) fn ok(content_type: &[u8], body: &[u8]) -> Reply {
     let mut fields = Fields::with_capacity(2, 64);
     fields.push(b"content-type", content_type);
-    sized(StatusCode::OK, fields, body)
+    with_content_length(StatusCode::OK, fields, body)
 }
 
 fn respond(status: u16, fields: Fields, body: &str) -> Reply {
     let status = StatusCode::from_u16(status).expect("callers pass valid status codes");
-    sized(status, fields, body.as_bytes())
+    with_content_length(status, fields, body.as_bytes())
 }
 
-fn sized(status: StatusCode, mut fields: Fields, body: &[u8]) -> Reply {
+fn with_content_length(status: StatusCode, mut fields: Fields, body: &[u8]) -> Reply {
     fields.push(b"content-length", format!("{}", body.len()).as_bytes());
     let phrase = status.canonical_reason().unwrap_or_default();
     (ResponseHead::new(status, phrase.as_bytes(), fields), BytesMut::from(body))
@@ -134,9 +138,9 @@ const GRPC_ESCAPED: &AsciiSet = &CONTROLS.add(b'%');
 
 /// The Content Security Policy (level 3) of the admin pages. It allows scripts, styles and requests
 /// only from the same origin, and images only from `data:` URLs. Scripts cannot turn text into HTML.
-const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src data:; \
-    connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
-    require-trusted-types-for 'script'; trusted-types 'none'";
+const CONTENT_SECURITY_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    img-src data:; connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors \
+    'none'; require-trusted-types-for 'script'; trusted-types 'none'";
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,6 @@
 //! What a client's call contributes to the traffic statistics (`spec/traffic.md`).
 
-use super::{Call, Response};
+use super::{Call, ResponseProgress};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
@@ -12,22 +12,22 @@ use crate::routing::{RouteKey, Target};
 /// The course of a call, and how much of it has been reported. A call that succeeds at its first
 /// attempt allocates nothing for it.
 #[derive(Debug, Default)]
-pub(crate) struct Trail {
+pub(crate) struct CallStats {
     /// The routing key that the client asked for.
     pub(crate) endpoint: Option<RouteKey>,
     pub(crate) path: Path,
     attempt: Option<Attempt>,
     /// The attempts before `attempt`.
-    earlier: Vec<Attempt>,
+    earlier_attempts: Vec<Attempt>,
     /// When the last request byte before the response arrived. Latency is measured from this time,
     /// so that a slow upload does not look like a slow service.
-    pub(super) uploaded: Instant,
+    pub(super) uploaded_at: Instant,
     /// When the headers of the service's final response arrived.
-    pub(super) responded: Option<Instant>,
+    pub(super) responded_at: Option<Instant>,
     /// Whether the service's FIN has passed in a record of a resumable connection.
     pub(super) has_fin: bool,
     /// The parser of the agent's records, on the owning node of a resumable connection.
-    pub(super) records: Option<Box<Reader>>,
+    pub(super) record_reader: Option<Box<Reader>>,
     reported: Reported,
     is_hidden: bool,
 }
@@ -43,9 +43,9 @@ struct Reported {
     bytes: (u64, u64),
 }
 
-impl Trail {
+impl CallStats {
     pub(super) fn new(began: Instant) -> Self {
-        Self { uploaded: began, ..Self::default() }
+        Self { uploaded_at: began, ..Self::default() }
     }
 
     /// Keeps a request that is meant for the node itself from counting as one for an unknown name.
@@ -64,11 +64,12 @@ impl Trail {
         &mut self,
         now: Instant,
         target: Target,
-        holder: Option<InstanceId>,
+        bypassed_node: Option<InstanceId>,
     ) {
-        let previous = self.attempt.replace(Attempt { target, holder, began: now, reset: None });
-        if let Some(previous) = previous.filter(|_| self.earlier.len() < ATTEMPTS_MAX) {
-            self.earlier.push(previous);
+        let previous =
+            self.attempt.replace(Attempt { target, bypassed_node, started_at: now, reset: None });
+        if let Some(previous) = previous.filter(|_| self.earlier_attempts.len() < ATTEMPTS_MAX) {
+            self.earlier_attempts.push(previous);
         }
     }
 
@@ -83,14 +84,14 @@ impl Call {
     /// Reports the progress of a call that is still open, if it has made any. A request is slow from
     /// the latency `slow`.
     pub(crate) fn sample_open(&mut self, now: Instant, slow: Duration) -> Option<Sample> {
-        self.trail.attempt?;
-        let is_overdue = self.wait(now).is_some_and(|wait| wait >= slow);
+        self.stats.attempt?;
+        let is_overdue = self.wait_time(now).is_some_and(|wait| wait >= slow);
         let mut sample = self.sample(now, slow, false);
-        sample.open = toggle(&mut self.trail.reported.open, true);
-        sample.waiting = toggle(&mut self.trail.reported.waiting, is_overdue);
+        sample.open_delta = update_gauge_flag(&mut self.stats.reported.open, true);
+        sample.overdue_delta = update_gauge_flag(&mut self.stats.reported.waiting, is_overdue);
         let is_news = sample.request || sample.cause.is_some() || sample.bytes != (0, 0);
-        (is_news || sample.open != 0 || sample.waiting != 0).then(|| {
-            sample.endpoint.clone_from(&self.trail.endpoint);
+        (is_news || sample.open_delta != 0 || sample.overdue_delta != 0).then(|| {
+            sample.endpoint.clone_from(&self.stats.endpoint);
             sample
         })
     }
@@ -98,25 +99,25 @@ impl Call {
     /// Reports the rest of a call that has ended, with a trace if it did not succeed or was slow.
     pub(crate) fn sample_end(&mut self, now: Instant, slow: Duration) -> Sample {
         let mut sample = self.sample(now, slow, true);
-        sample.open = toggle(&mut self.trail.reported.open, false);
-        sample.waiting = toggle(&mut self.trail.reported.waiting, false);
+        sample.open_delta = update_gauge_flag(&mut self.stats.reported.open, false);
+        sample.overdue_delta = update_gauge_flag(&mut self.stats.reported.waiting, false);
         let is_slow = self.latency(now, slow).is_some_and(|latency| latency >= slow);
-        if (is_slow || self.trail.reported.cause) && !self.trail.is_hidden {
+        if (is_slow || self.stats.reported.cause) && !self.stats.is_hidden {
             sample.trace = Some(Box::new(self.trace(now, is_slow.then_some(slow))));
         }
-        sample.endpoint = self.trail.endpoint.take();
+        sample.endpoint = self.stats.endpoint.take();
         sample
     }
 
     /// Takes the counts that have not been reported yet.
     #[inline]
     fn sample(&mut self, now: Instant, slow: Duration, has_ended: bool) -> Sample {
-        let has_response = self.trail.responded.is_some();
-        let mut sample = Sample { routed: self.trail.attempt.is_some(), ..Sample::default() };
+        let has_response = self.stats.responded_at.is_some();
+        let mut sample = Sample { routed: self.stats.attempt.is_some(), ..Sample::default() };
         if has_ended || has_response {
-            sample.request = !core::mem::replace(&mut self.trail.reported.request, true);
-            sample.cause = self.cause().filter(|_| !self.trail.reported.cause);
-            self.trail.reported.cause |= sample.cause.is_some();
+            sample.request = !core::mem::replace(&mut self.stats.reported.request, true);
+            sample.cause = self.cause().filter(|_| !self.stats.reported.cause);
+            self.stats.reported.cause |= sample.cause.is_some();
         }
         if sample.request {
             let latency = self.latency(now, slow);
@@ -125,7 +126,7 @@ impl Call {
             sample.service_4xx = has_response && (400..500).contains(&self.record.status);
         }
         let (received, sent) = (self.record.bytes_in, self.record.bytes_out);
-        let before = core::mem::replace(&mut self.trail.reported.bytes, (received, sent));
+        let before = core::mem::replace(&mut self.stats.reported.bytes, (received, sent));
         sample.bytes = (received.saturating_sub(before.0), sent.saturating_sub(before.1));
         sample.billing = self.billing(has_ended);
         sample
@@ -134,18 +135,18 @@ impl Call {
     /// Decides what counts as usage (`spec/usage.md`).
     #[inline]
     fn billing(&self, has_ended: bool) -> Billing {
-        if self.trail.responded.is_some() {
-            return match (self.is_upgraded(), self.record.resumes) {
+        if self.stats.responded_at.is_some() {
+            return match (self.is_upgraded(), self.record.is_resumption) {
                 (false, _) => Billing::Request,
                 (true, false) => Billing::Connection,
                 (true, true) => Billing::Resumption,
             };
         }
-        let was_sent = self.trail.attempt.is_some_and(|attempt| attempt.reset.is_none());
+        let was_sent = self.stats.attempt.is_some_and(|attempt| attempt.reset.is_none());
         let is_accepted = was_sent && matches!(self.record.reason, None | Some(Reason::Canceled));
         if is_accepted && has_ended && !self.record.is_tcp() {
             Billing::Request
-        } else if is_accepted || !self.upload.can_replay() {
+        } else if is_accepted || !self.request_body.can_replay() {
             Billing::Upload
         } else {
             Billing::Nothing
@@ -153,7 +154,7 @@ impl Call {
     }
 
     fn cause(&self) -> Option<Cause> {
-        if self.trail.responded.is_none() {
+        if self.stats.responded_at.is_none() {
             return self.record.reason.map(Cause::Pico);
         }
         if self.record.status >= 500 {
@@ -180,42 +181,44 @@ impl Call {
     /// Returns whether a TCP service has failed the TLS negotiation, or has reset a new connection.
     #[cold]
     fn is_unserved_connection(&self) -> bool {
-        let reset = self.trail.attempt.and_then(|attempt| attempt.reset);
-        let is_new =
-            reset.zip(self.trail.responded).is_some_and(|((at, _), opened)| at < opened + NEW_FOR);
+        let reset = self.stats.attempt.and_then(|attempt| attempt.reset);
+        let is_new = reset
+            .zip(self.stats.responded_at)
+            .is_some_and(|((at, _), opened)| at < opened + NEW_FOR);
         let failure = self.record.failure().filter(|_| self.record.is_tcp());
         failure == Some(Reason::BadResponse)
             || failure == Some(Reason::ServiceReset) && is_new && self.is_service_sending()
     }
 
     fn is_service_sending(&self) -> bool {
-        self.response < Response::Ended && !self.trail.has_fin
+        self.response < ResponseProgress::Ended && !self.stats.has_fin
     }
 
     /// Returns how long the service took to respond. If it never did, returns how long the client
     /// waited before the request timed out or, if that wait was slow, before the client left.
     fn latency(&self, now: Instant, slow: Duration) -> Option<Duration> {
-        if let Some(responded) = self.trail.responded {
-            return Some(responded - self.trail.uploaded);
+        if let Some(responded) = self.stats.responded_at {
+            return Some(responded - self.stats.uploaded_at);
         }
         let reason = self.record.reason?;
         if reason == Reason::UpstreamTimeout {
-            return Some(now - self.trail.uploaded);
+            return Some(now - self.stats.uploaded_at);
         }
-        self.wait(now).filter(|wait| *wait >= slow && !Cause::Pico(reason).is_error())
+        self.wait_time(now).filter(|wait| *wait >= slow && !Cause::Pico(reason).is_error())
     }
 
     /// Returns how long a complete request has been waiting for the service's response.
-    fn wait(&self, now: Instant) -> Option<Duration> {
-        let is_sent = self.trail.attempt.is_some() && (self.upgrade || self.upload.has_ended());
-        (is_sent && self.trail.responded.is_none()).then(|| now - self.trail.uploaded)
+    fn wait_time(&self, now: Instant) -> Option<Duration> {
+        let is_sent =
+            self.stats.attempt.is_some() && (self.upgrade || self.request_body.has_ended());
+        (is_sent && self.stats.responded_at.is_none()).then(|| now - self.stats.uploaded_at)
     }
 
     #[cold]
-    fn trace(&self, now: Instant, slow: Option<Duration>) -> Trace {
-        let (record, trail) = (&self.record, &self.trail);
+    fn trace(&self, now: Instant, slow_threshold: Option<Duration>) -> Trace {
+        let (record, trail) = (&self.record, &self.stats);
         let method = record.method.as_ref().map(http::Method::as_str);
-        let attempts = trail.earlier.iter().chain(&trail.attempt);
+        let attempts = trail.earlier_attempts.iter().chain(&trail.attempt);
         Trace {
             id: record.id.clone(),
             endpoint: trail.endpoint.clone(),
@@ -224,12 +227,12 @@ impl Call {
             client: record.client,
             status: record.status,
             cause: self.cause(),
-            slow,
+            slow_threshold,
             refused_by: record.refused_by.clone(),
-            began: record.since,
-            uploaded: trail.uploaded,
-            responded: trail.responded,
-            ended: now,
+            started_at: record.started_at,
+            uploaded_at: trail.uploaded_at,
+            responded_at: trail.responded_at,
+            ended_at: now,
             bytes: (record.bytes_in, record.bytes_out),
             attempts: attempts.map(|attempt| (*attempt, None)).collect(),
         }
@@ -237,7 +240,7 @@ impl Call {
 }
 
 /// Sets a flag that counts toward a gauge, and returns the change of the gauge.
-fn toggle(flag: &mut bool, value: bool) -> i8 {
+fn update_gauge_flag(flag: &mut bool, value: bool) -> i8 {
     i8::from(value) - i8::from(core::mem::replace(flag, value))
 }
 

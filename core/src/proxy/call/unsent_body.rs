@@ -11,13 +11,13 @@ use crate::routing::Target;
 /// at most one HTTP/2 stream window, and it occupies a stream of the target, which limits the number
 /// of remainders. The agent's write timeout limits their lifetime.
 #[derive(Debug)]
-pub(crate) struct Remainder {
+pub(crate) struct UnsentBody {
     target: Target,
     body: Body,
     is_reset: bool,
 }
 
-impl Remainder {
+impl UnsentBody {
     pub(super) const fn new(target: Target, body: Body) -> Self {
         Self { target, body, is_reset: false }
     }
@@ -25,7 +25,7 @@ impl Remainder {
     /// Handles a stream event from the callee, which has nothing left to send but credit or a reset.
     pub(crate) fn on_callee_event(&mut self, event: &StreamEvent) {
         if let StreamEvent::Credit(more) = event {
-            self.body.credit(*more);
+            self.body.add_credit(*more);
         }
         self.is_reset |= matches!(event, StreamEvent::Reset(_));
     }
@@ -41,7 +41,7 @@ impl Remainder {
     }
 
     /// Returns `true` if the whole body has been forwarded or the callee does not want the rest.
-    pub(crate) fn is_over(&self) -> bool {
-        self.is_reset || self.body.is_over()
+    pub(crate) fn is_finished(&self) -> bool {
+        self.is_reset || self.body.is_finished()
     }
 }

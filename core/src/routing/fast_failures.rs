@@ -14,7 +14,7 @@ use core::time::Duration;
 
 /// One worker's record of the targets whose latest calls ended early.
 #[derive(Default, Debug)]
-pub(crate) struct EarlyEnds {
+pub(crate) struct FastFailureTracker {
     endpoints: SortedMap<RouteKey, Streaks>,
     /// The total number of streaks.
     count: usize,
@@ -38,18 +38,18 @@ struct Streak {
     expires: Instant,
     /// How far the target is ahead of its share. Each of its calls adds the total weight, and each
     /// call of the endpoint subtracts the target's weight.
-    lead: u32,
+    share_surplus: u32,
 }
 
-impl EarlyEnds {
-    /// Returns `true` if [`review`](Self::review) could limit a target of `endpoint`.
+impl FastFailureTracker {
+    /// Returns `true` if [`rank_targets`](Self::rank_targets) could limit a target of `endpoint`.
     pub(crate) fn has_suspects(&self, now: Instant, endpoint: &RouteKey) -> bool {
         let streaks = self.endpoints.get(endpoint);
         streaks.is_some_and(|all| all.targets.values().any(|one| one.is_suspect(now)))
     }
 
     /// Adds the targets in `group` that must skip the next call to `ranks`.
-    pub(crate) fn review(
+    pub(crate) fn rank_targets(
         &mut self,
         now: Instant,
         endpoint: &RouteKey,
@@ -68,8 +68,8 @@ impl EarlyEnds {
         }
         for one in group {
             if let Some(streak) = targets.get_mut(&one.place).filter(|it| it.is_suspect(now)) {
-                streak.lead = streak.lead.saturating_sub(one.weight);
-                if streak.lead >= one.weight {
+                streak.share_surplus = streak.share_surplus.saturating_sub(one.weight);
+                if streak.share_surplus >= one.weight {
                     ranks.entry(one.place).or_insert(Rank::Limited);
                 }
             }
@@ -77,7 +77,7 @@ impl EarlyEnds {
     }
 
     /// Counts a call toward the share of its target.
-    pub(crate) fn begin(
+    pub(crate) fn count_call(
         &mut self,
         endpoint: &RouteKey,
         Upstream { place: target, weight }: Upstream,
@@ -85,12 +85,12 @@ impl EarlyEnds {
         if let Some(all) = self.endpoints.get_mut(endpoint)
             && let Some(streak) = all.targets.get_mut(&target)
         {
-            streak.lead = streak.lead.min(weight).saturating_add(all.weight);
+            streak.share_surplus = streak.share_surplus.min(weight).saturating_add(all.weight);
         }
     }
 
     /// Records that the service behind `target` has ended a call early.
-    pub(crate) fn record(&mut self, now: Instant, endpoint: &RouteKey, target: Target) {
+    pub(crate) fn record_failure(&mut self, now: Instant, endpoint: &RouteKey, target: Target) {
         if self.next_sweep <= now {
             self.sweep(now);
         }
@@ -100,7 +100,8 @@ impl EarlyEnds {
             self.count += usize::from(!is_known);
             let all = self.endpoints.entry(endpoint.clone()).or_default();
             let streak = all.targets.entry(target).or_default();
-            (streak.length, streak.expires) = (streak.length.saturating_add(1), now + LIFETIME);
+            (streak.length, streak.expires) =
+                (streak.length.saturating_add(1), now + STREAK_LIFETIME);
         }
     }
 
@@ -138,15 +139,15 @@ impl EarlyEnds {
 
 impl Streak {
     fn is_suspect(&self, now: Instant) -> bool {
-        self.length >= LENGTH_MIN && now < self.expires
+        self.length >= STREAK_LENGTH_MIN && now < self.expires
     }
 }
 
 /// The number of consecutive early ends from which a target is limited. It is low, because a false
 /// positive only spreads calls evenly.
-const LENGTH_MIN: u32 = 3;
+const STREAK_LENGTH_MIN: u32 = 3;
 /// How long a streak lasts without another early end.
-const LIFETIME: Duration = Duration::from_mins(10);
+const STREAK_LIFETIME: Duration = Duration::from_mins(10);
 const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The maximum number of streaks per worker.
 const STREAKS_MAX: usize = 8_192;
