@@ -965,7 +965,7 @@
   killed-by: { tests: [gossip::hostile, gossip::cluster, laws::exhaustive_gossip] }
 - name: nodes-that-consider-each-other-dead-do-not-refute
   file: core/src/cluster/gossip/states.rs
-  find: self.append(reply, &Message::Member(self.me.clone()));
+  find: self.append(reply, &Message::Member(self.local_member.clone()));
   replace: drop(reply.capacity());
   killed-by: { tests: [gossip::messages, simulator::regressions] }
 - name: snapshot-omits-later-operations
@@ -975,8 +975,8 @@
   killed-by: { tests: [gossip::snapshots] }
 - name: relayed-suspicion-counts-as-a-confirmation
   file: core/src/cluster/gossip/states.rs
-  find: return self.accuse(member.boot, member.incarnation, member.boot);
-  replace: return self.accuse(member.boot, member.incarnation, from.instance);
+  find: return self.record_suspicion(member.boot, member.incarnation, member.boot);
+  replace: return self.record_suspicion(member.boot, member.incarnation, from.instance);
   killed-by: { tests: [gossip::messages] }
 - name: stopped-node-keeps-sending
   file: core/src/server/node/mod.rs
@@ -996,7 +996,7 @@
   file: core/src/cluster/gossip/states.rs
   find: |-
     State::Dead if self.members.is_live(claim.boot) => {
-                    self.accuse(claim.boot, claim.incarnation, claim.by);
+                    self.record_suspicion(claim.boot, claim.incarnation, claim.by);
   replace: |-
     State::Dead if self.members.is_live(claim.boot) => {
                     self.put(claim.boot, claim.incarnation, claim.state);
@@ -1044,7 +1044,7 @@
 - name: routes-of-a-dead-node-remain
   file: core/src/cluster/gossip/states.rs
   find: |-
-    self.act(Action::Serves { boot: instance, changes });
+    self.push_action(Action::Serves { boot: instance, changes });
             }
             // The initial sync no longer needs to wait for this member's log.
   replace: |-
@@ -1068,38 +1068,38 @@
 - name: dead-members-are-never-contacted-again
   file: core/src/cluster/gossip/join.rs
   find: |-
-    self.ping(instance, addr, PingPurpose::Contact);
+    self.ping(instance, addr, PingPurpose::Discovery);
                 self.ping_over_tcp(instance, addr);
   replace: let _ = (addr, instance);
   killed-by: { tests: [gossip::messages] }
 - name: duplicate-node-id-is-not-reported
   file: core/src/cluster/gossip/join.rs
-  find: return self.act(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
+  find: return self.push_action(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
   replace: drop(duplicate);
   killed-by: { tests: [gossip::cluster, gossip::join] }
 - name: leave-does-not-wait-for-acknowledgment
   file: core/src/cluster/gossip/join.rs
-  find: if leaving.to.is_empty() || leaving.until <= now {
-  replace: if leaving.attempts > 0 || leaving.until <= now {
+  find: if leaving.unacknowledged.is_empty() || leaving.deadline <= now {
+  replace: if leaving.attempts > 0 || leaving.deadline <= now {
   killed-by: { tests: [gossip::cluster, laws::exhaustive_gossip] }
 - name: node-does-not-announce-its-drain
   file: core/src/cluster/gossip/join.rs
-  find: self.me.state = State::Leaving;
+  find: self.local_member.state = State::Leaving;
   replace: ""
   killed-by: { tests: [gossip::messages] }
 - name: nodes-never-compare-state-hashes
-  file: core/src/cluster/gossip/compare.rs
+  file: core/src/cluster/gossip/anti_entropy.rs
   find: self.send_messages(instance, addr, &[Message::Root(hash)]);
   replace: let _ = (hash, addr);
   killed-by: { tests: [gossip::cluster] }
 - name: state-hash-ignores-log-positions
-  file: core/src/cluster/gossip/compare.rs
+  file: core/src/cluster/gossip/anti_entropy.rs
   find: mix(head.boot.0 ^ mix(head.incarnation ^ mix(head.head)))
   replace: mix(head.boot.0 ^ mix(head.incarnation))
   killed-by: { tests: [gossip::cluster] }
 - name: unverified-address-gets-many-datagrams
   file: core/src/cluster/gossip/dispatch.rs
-  find: reply.left = 0;
+  find: reply.datagrams_remaining = 0;
   replace: ""
   killed-by: { tests: [gossip::hostile] }
 - name: packets-from-another-cluster-are-accepted
@@ -1114,8 +1114,8 @@
   killed-by: { tests: [gossip::messages] }
 - name: single-local-change-is-never-logged
   file: core/src/cluster/gossip/replicas.rs
-  find: if self.own.pending() > 0 {
-  replace: if self.own.pending() > 1 {
+  find: if self.local_log.pending() > 0 {
+  replace: if self.local_log.pending() > 1 {
   killed-by: { tests: [gossip::cluster] }
 - name: truncated-sync-response-is-not-continued
   file: core/src/cluster/gossip/catch_up.rs
@@ -1124,16 +1124,16 @@
   killed-by: { tests: [gossip::join] }
 - name: lost-operations-are-not-requested-again
   file: core/src/cluster/gossip/replicas.rs
-  find: self.replicas.behind.insert(instance);
+  find: self.replicas.lagging.insert(instance);
   replace: ""
   killed-by: { tests: [gossip::messages] }
 - name: failed-fetch-is-not-marked-as-exhausted
   file: core/src/cluster/gossip/replicas.rs
-  find: self.replicas.exhausted.insert(instance);
+  find: self.replicas.retries_exhausted.insert(instance);
   replace: ""
   killed-by: { tests: [gossip::messages] }
 - name: log-position-is-accepted-from-any-node
-  file: core/src/cluster/gossip/compare.rs
+  file: core/src/cluster/gossip/anti_entropy.rs
   find: if head.boot == from.instance && head.head <= mine {
   replace: if head.head <= mine {
   killed-by: { tests: [gossip::messages] }
@@ -1148,12 +1148,12 @@
   replace: self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up.min(1));
   killed-by: { tests: [gossip::hostile] }
 - name: full-scans-are-not-rate-limited
-  file: core/src/cluster/gossip/compare.rs
+  file: core/src/cluster/gossip/anti_entropy.rs
   find: let few = !reply.is_datagram() || self.full_scans < FULL_SCANS_MAX;
   replace: let few = !reply.is_datagram() || self.full_scans < u32::MAX;
   killed-by: { tests: [gossip::hostile] }
 - name: refused-scan-counts-toward-the-limit
-  file: core/src/cluster/gossip/compare.rs
+  file: core/src/cluster/gossip/anti_entropy.rs
   find: if !few || reply.scans_left == 0 {
   replace: if !few || reply.scans_left == 0 { self.full_scans += u32::from(reply.is_datagram());
   killed-by: { tests: [gossip::hostile] }
@@ -1187,8 +1187,8 @@
   killed-by: { tests: [server::link_failures] }
 - name: response-for-a-canceled-snapshot-is-accepted
   file: core/src/cluster/gossip/snapshots.rs
-  find: fetching.ask != Some(ask)
-  replace: fetching.ask.is_none()
+  find: fetching.request_id != Some(ask)
+  replace: fetching.request_id.is_none()
   killed-by: { tests: [gossip::snapshots] }
 
 # What only the simulator can be expected to find
@@ -1368,7 +1368,7 @@
   killed-by: { tests: [server::domains] }
 - name: certificates-are-ordered-before-dns-is-ready
   file: core/src/server/acme_client/names.rs
-  find: registry.reached.iter()
+  find: registry.verified_domains.iter()
   replace: registry.domains.iter()
   killed-by: { tests: [server::domains] }
 - name: the-preface-keeps-the-old-rules
@@ -1425,14 +1425,14 @@
   killed-by: { tests: [simulator::acme_recovery] }
 - name: a-challenge-is-validated-before-all-nodes-answer-it
   file: core/src/cluster/acme/peers.rs
-  find: self.others.iter().all(|node| self.store.has_acknowledged(node, claim))
-  replace: self.others.iter().any(|node| !self.store.has_acknowledged(node, claim))
+  find: self.live_peers.iter().all(|node| self.store.has_acknowledged(node, claim))
+  replace: self.live_peers.iter().any(|node| !self.store.has_acknowledged(node, claim))
   killed-by: { tests: [simulator::acme] }
 
 # History
 - name: agents-are-listed-by-their-claimed-id
   file: core/src/cluster/history/view/agents.rs
-  find: "agent.owner()"
+  find: agent.owner_hash()
   replace: "0"
   killed-by: { tests: [server::history] }
 - name: agent-takes-over-the-entry-of-another
@@ -1447,8 +1447,8 @@
   killed-by: { tests: [server::history] }
 - name: tunnels-of-a-dead-node-stay-open
   file: core/src/cluster/history/nodes.rs
-  find: node == self.me || self.live.contains_key(&node)
-  replace: node == self.me || self.others.contains_key(&node)
+  find: node == self.local_id || self.live.contains_key(&node)
+  replace: node == self.local_id || self.others.contains_key(&node)
   killed-by: { tests: [simulator::history] }
 - name: expired-instance-outlives-a-clock-jump
   file: core/src/cluster/history/machine.rs
@@ -1462,8 +1462,8 @@
   killed-by: { simulator: replay ../found/node-record-written-while-the-clock-is-behind.yaml }
 - name: overwritten-history-entry-is-not-restored
   file: core/src/cluster/history/store.rs
-  find: Missing::Own => Some(Duration::ZERO)
-  replace: Missing::Own => None
+  find: MissingChanges::Own => Some(Duration::ZERO)
+  replace: MissingChanges::Own => None
   killed-by: { simulator: swarm --seeds 0..20 }
 - name: rejected-webhook-events-keep-their-priority
   file: core/src/cluster/history/webhook/mod.rs
@@ -1480,8 +1480,8 @@
 # Records
 - name: change-counts-as-stored-during-its-write
   file: core/src/cluster/records/storage.rs
-  find: sequence <= self.durable
-  replace: sequence <= self.sent
+  find: sequence <= self.durable_sequence
+  replace: sequence <= self.submitted_sequence
   killed-by: { tests: [server::management] }
 - name: failed-write-is-retried-as-an-append
   file: core/src/cluster/records/storage.rs
@@ -1490,8 +1490,8 @@
   killed-by: { simulator: run --scenario stored-revocations }
 - name: pull-cursor-skips-a-change
   file: core/src/cluster/records/pulls.rs
-  find: (page.through, !page.last)
-  replace: (page.through + 1, !page.last)
+  find: (page.up_to_sequence, !page.last)
+  replace: (page.up_to_sequence + 1, !page.last)
   killed-by: { tests: [simulator::history] }
 - name: last-batch-of-records-is-not-stored
   file: core/src/cluster/records/machine.rs
@@ -1540,7 +1540,7 @@
 - name: connect-credential-can-manage
   file: core/src/cluster/management/grants.rs
   find: "credential.scope == Scope::Connect"
-  replace: "credential.scope == Scope::Connect && self.again"
+  replace: credential.scope == Scope::Connect && self.is_recheck
   killed-by: { tests: [server::credentials] }
 - name: read-credential-can-manage
   file: core/src/cluster/management/grants.rs
@@ -1554,8 +1554,8 @@
   killed-by: { tests: [server::credentials] }
 - name: signed-token-outlasts-its-tenant
   file: core/src/cluster/management/grants.rs
-  find: "issued <= tenant.deleted"
-  replace: "issued < tenant.deleted"
+  find: issued <= tenant.deleted_at
+  replace: issued < tenant.deleted_at
   killed-by: { tests: [server::credentials] }
 - name: deleted-credential-stays-cached
   file: core/src/server/worker/authorizer/tokens.rs
@@ -1595,7 +1595,7 @@
   replace: is_alone || *why == JoinError::Other
   killed-by: { tests: [server::isolation] }
 - name: clean-shutdown-counts-as-lost
-  file: core/src/cluster/history/view/losses.rs
+  file: core/src/cluster/history/view/lost_endpoints.rs
   find: "cause != Cause::Shutdown"
   replace: "cause != Cause::Unknown"
   killed-by: { tests: [server::problems] }
@@ -2031,8 +2031,8 @@
   killed-by: { tests: [server::managed_rules] }
 - name: suspended-endpoint-serves-requests
   file: core/src/server/admit/endpoint.rs
-  find: "self.snapshot.registry.suspends(endpoint)"
-  replace: "false && (self.snapshot.registry.suspends(endpoint))"
+  find: self.snapshot.registry.is_endpoint_suspended(endpoint)
+  replace: false && (self.snapshot.registry.is_endpoint_suspended(endpoint))
   killed-by: { tests: [server::managed_rules] }
 - name: passthrough-endpoint-serves-plain-requests
   file: core/src/server/admit/endpoint.rs

@@ -7,8 +7,8 @@ pub use crate::basics::backoff::Backoff;
 /// The ACME client.
 pub mod acme {
     pub use crate::cluster::acme::{
-        Action, Certificate, Challenge, Counters, Crypto, Event, ExternalAccount, Input, Leaf,
-        Manager, Method, Options, RenewalState, Request, Response, Status, Wanted,
+        Action, Certificate, CertificateSpec, Challenge, ChallengeType, Counters, Crypto, Event,
+        ExternalAccount, Input, Leaf, Manager, Options, RenewalState, Request, Response, Status,
         certificate_name, is_private,
     };
 }
@@ -36,7 +36,7 @@ pub mod agent {
 /// The JSON responses of cluster-wide queries.
 pub mod api {
     pub use crate::cluster::api::{
-        Absence, Envelope, Error, Identity, MissingNode, Text, history, management, problems,
+        Envelope, Error, Identity, MissingNode, MissingReason, Text, history, management, problems,
         traffic,
     };
 }
@@ -79,8 +79,9 @@ pub mod forward {
 pub mod history {
     pub use crate::cluster::history::view::{AgentFilter, Cursor, OfflineFilter, Window};
     pub use crate::cluster::history::{
-        Action, Agent, Cause, Deletion, Delivery, History, Input, Introduction, Observation,
-        Options, Outage, Outcome, PeerState, Stranger, TunnelChange, Validity, WebhookOptions,
+        Action, Agent, AgentReport, Cause, Deletion, Delivery, History, Input, Observation,
+        Options, Outage, Outcome, PeerState, TokenValidity, TunnelChange, UnattributedFailure,
+        WebhookOptions,
     };
 }
 
@@ -209,7 +210,7 @@ pub mod revocations {
 /// Replicated records.
 pub mod records {
     pub use crate::cluster::records::{
-        Action, Input, KEY_MAX, Kind, Machine, NEVER, Options, PULLS_MAX, Page, Push, Record,
-        Request, Summary, VALUE_MAX, WriteError, WriteLockRequest,
+        Action, Input, KEY_MAX, Kind, Machine, NEVER_EXPIRES, Options, PULLS_MAX, Page, Push,
+        Record, Request, Summary, VALUE_MAX, WriteError, WriteLockRequest,
     };
 }

@@ -5,7 +5,7 @@ use crate::access::auth::{Grant, TokenName};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::history::{Cause, Validity};
+use crate::cluster::history::{Cause, TokenValidity};
 use crate::cluster::management::Registry;
 use crate::routing::EndpointId;
 use blake2::{Blake2s256, Digest as _};
@@ -110,8 +110,8 @@ impl Access {
     }
 
     /// Returns the token's lifetime, for the history.
-    pub(super) fn validity(&self) -> Validity {
-        Validity { expires: self.expires, notice: self.grant().notice }
+    pub(super) fn validity(&self) -> TokenValidity {
+        TokenValidity { expires: self.expires, warning_period: self.grant().notice }
     }
 
     /// Returns when the given stage of a tunnel's lease ends. The stages follow the token's expiry:
@@ -129,7 +129,8 @@ impl Access {
     pub(super) fn allows(&self, endpoint: &EndpointId) -> bool {
         let is_foreign = self.subdomains && self.principal.is_foreign_subdomain(endpoint);
         let is_revoked = self.revoked.as_ref().is_some_and(|revoked| revoked.contains(endpoint));
-        let is_taken = self.registry.iter().any(|it| it.withholds(&self.principal, endpoint));
+        let is_taken =
+            self.registry.iter().any(|it| it.denies_plain_name_access(&self.principal, endpoint));
         let is_suspended = self.is_suspended() && endpoint.tenant_name() != self.name();
         self.grant().covers(endpoint) && !is_foreign && !is_revoked && !is_taken && !is_suspended
     }

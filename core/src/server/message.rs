@@ -23,7 +23,7 @@ use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::gossip::Keyring;
 use crate::cluster::management::Registry;
-use crate::cluster::management::port::Failures;
+use crate::cluster::management::port::BindFailures;
 use crate::cluster::records::Record;
 use crate::interface::host::port_change::PortChange;
 use crate::interface::host::{Action, Address, Port};
@@ -164,7 +164,7 @@ pub enum ToNode {
     /// The response to the [`ToDriver::LookUpDomain`] with this ID.
     DomainLookedUp(u64, Box<Answer>),
     /// All public ports of this worker on which it cannot listen.
-    PortFailures(WorkerId, Failures),
+    PortFailures(WorkerId, BindFailures),
     /// This worker enforces a change of access.
     Enforced(WorkerId, Enforced),
     /// The credential with this key was presented.

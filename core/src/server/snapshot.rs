@@ -99,7 +99,7 @@ impl Snapshot {
         let is_exception = |key| new.passthrough.get(&[owner(key), "-*"].concat()).is_some();
         !Arc::ptr_eq(&self.file_rules, &before.file_rules)
             || self.certificate_files != before.certificate_files
-            || new.reached != old.reached
+            || new.verified_domains != old.verified_domains
             || new.passthrough != old.passthrough
             || new.rules.changes_since(&old.rules).into_iter().any(is_exception)
     }

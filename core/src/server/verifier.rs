@@ -204,11 +204,11 @@ impl Verifier {
             revocations: &self.revocations,
             port: check.port,
             now: self.unix_time,
-            again: check.is_recheck,
+            is_recheck: check.is_recheck,
         };
         let result = strict.verify(token);
         let no_revocations = Index::default();
-        let lenient = CredentialCheck { revocations: &no_revocations, again: true, ..strict };
+        let lenient = CredentialCheck { revocations: &no_revocations, is_recheck: true, ..strict };
         let (cause, holder) = match result {
             Err(CredentialError::Expired) => (Cause::TokenExpired, lenient.verify(token)),
             Err(CredentialError::Revoked) => (Cause::TokenRevoked, lenient.verify(token)),

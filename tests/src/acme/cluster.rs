@@ -6,7 +6,8 @@ use super::replica::Replica;
 use crate::draw::Draw as _;
 use core::time::Duration;
 use pico_core::internal::acme::{
-    Action, Challenge, ExternalAccount, Input, Manager, Method, Options, Request, Wanted,
+    Action, CertificateSpec, Challenge, ChallengeType, ExternalAccount, Input, Manager, Options,
+    Request,
 };
 use pico_core::{Instant, Machine as _, Rng, Seed, UnixTime};
 use std::collections::{BTreeMap, BTreeSet};
@@ -34,7 +35,7 @@ pub struct Cluster {
     pub(super) rng: Rng,
     seed: Seed,
     nodes: Vec<Node>,
-    wanted: Vec<Wanted>,
+    wanted: Vec<CertificateSpec>,
     now: Instant,
     queue: BTreeMap<(Instant, u64), Event>,
     events: u64,
@@ -99,19 +100,37 @@ impl Cluster {
     }
 
     /// Adds a custom domain on all nodes.
-    pub fn want(&mut self, name: &str, method: Method) {
-        self.add(Wanted { name: name.into(), method, fallback: None, is_own: false, tenant: None });
+    pub fn want(&mut self, name: &str, method: ChallengeType) {
+        self.add(CertificateSpec {
+            name: name.into(),
+            method,
+            fallback: None,
+            is_own: false,
+            tenant: None,
+        });
     }
 
     /// Adds a tenant's custom domain on all nodes.
     pub fn want_for(&mut self, tenant: &str, name: &str) {
         let (name, tenant) = (name.into(), Some(tenant.into()));
-        self.add(Wanted { name, method: Method::Http01, fallback: None, is_own: false, tenant });
+        self.add(CertificateSpec {
+            name,
+            method: ChallengeType::Http01,
+            fallback: None,
+            is_own: false,
+            tenant,
+        });
     }
 
     /// Adds one of the server's own names on all nodes.
-    pub fn want_own(&mut self, name: &str, method: Method, fallback: Option<Method>) {
-        self.add(Wanted { name: name.into(), method, fallback, is_own: true, tenant: None });
+    pub fn want_own(&mut self, name: &str, method: ChallengeType, fallback: Option<ChallengeType>) {
+        self.add(CertificateSpec {
+            name: name.into(),
+            method,
+            fallback,
+            is_own: true,
+            tenant: None,
+        });
     }
 
     /// Asks a node to renew a certificate now.
@@ -259,7 +278,7 @@ impl Cluster {
         self.ca.validating().all(|it| self.nodes.iter().all(|node| node.challenges.contains(&it)))
     }
 
-    fn add(&mut self, wanted: Wanted) {
+    fn add(&mut self, wanted: CertificateSpec) {
         self.wanted.push(wanted);
         (0..self.nodes.len()).for_each(|node| self.send(node, Input::Wanted(self.wanted.clone())));
     }
@@ -307,7 +326,7 @@ impl Cluster {
             let domain = record.trim_start_matches("_acme-challenge.");
             let mut names =
                 self.wanted.iter().filter(|it| it.name.trim_start_matches("*.") == domain);
-            names.any(|it| it.fallback.unwrap_or(it.method) == Method::Dns01Command)
+            names.any(|it| it.fallback.unwrap_or(it.method) == ChallengeType::Dns01Command)
         };
         self.ca.respond(unix_time, request, &mut |challenge| match challenge {
             Challenge::Http { host, .. } => {

@@ -52,7 +52,7 @@ impl Crypto for FakeCrypto {
         Ok([key, names.concat().as_bytes()].concat())
     }
 
-    fn inspect(&self, chain: &str, key: &[u8]) -> Result<Leaf, String> {
+    fn parse_leaf(&self, chain: &str, key: &[u8]) -> Result<Leaf, String> {
         let leaf: FakeCertificate = serde_json::from_str(chain).map_err(|it| it.to_string())?;
         if leaf.key != key {
             return Err("the certificate belongs to another key".into());

@@ -2,13 +2,13 @@
 
 use super::{Cluster, DAY, HOUR, MINUTE, Policy, Quirk};
 use crate::draw::Draw as _;
-use pico_core::internal::acme::Method;
+use pico_core::internal::acme::ChallengeType;
 
-const NAMES: [(&str, Method); 4] = [
-    ("*.example.com", Method::Dns01),
-    ("example.com", Method::Http01),
-    ("shop.example.org", Method::Http01),
-    ("*.example.net", Method::Dns01Command),
+const NAMES: [(&str, ChallengeType); 4] = [
+    ("*.example.com", ChallengeType::Dns01),
+    ("example.com", ChallengeType::Http01),
+    ("shop.example.org", ChallengeType::Http01),
+    ("*.example.net", ChallengeType::Dns01Command),
 ];
 /// A customer's name that never points to the cluster.
 const MISDIRECTED: &str = "gone.example.org";
@@ -24,9 +24,13 @@ pub fn run_with_faults(seed: u64, days: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, [3, 5][usize::from(seed % 7 > 4)], policy);
     cluster.command_time = seed % 3 * 10;
     cluster.misdirected.insert(MISDIRECTED.into());
-    for (name, method) in NAMES.into_iter().chain([(MISDIRECTED, Method::Http01)]) {
+    for (name, method) in NAMES.into_iter().chain([(MISDIRECTED, ChallengeType::Http01)]) {
         if name.ends_with("example.com") {
-            cluster.want_own(name, method, (method == Method::Http01).then_some(Method::Dns01));
+            cluster.want_own(
+                name,
+                method,
+                (method == ChallengeType::Http01).then_some(ChallengeType::Dns01),
+            );
         } else {
             cluster.want(name, method);
         }

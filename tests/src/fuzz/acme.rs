@@ -2,7 +2,7 @@
 //! responses and the replicated records. The simulation panics if a manager stops making progress.
 
 use crate::acme::{Cluster, DAY, Policy};
-use pico_core::internal::acme::{Method, Response};
+use pico_core::internal::acme::{ChallengeType, Response};
 
 /// The input is a sequence of corruptions, separated by 0xff. Each starts with the number of
 /// responses to leave intact, its kind and an offset. The rest is the new content.
@@ -10,9 +10,10 @@ pub(super) fn play(data: &[u8]) {
     let mut parts = data.split(|byte| *byte == 0xff);
     let setup = parts.next().and_then(<[u8]>::first).copied().unwrap_or(0);
     let policy = Policy { lifetime: 6 * DAY, has_ari: setup & 1 == 0, ..Policy::default() };
-    let method = [Method::Http01, Method::Dns01, Method::Dns01Command][usize::from(setup) % 3];
+    let method = [ChallengeType::Http01, ChallengeType::Dns01, ChallengeType::Dns01Command]
+        [usize::from(setup) % 3];
     let mut cluster = Cluster::new(u64::from(setup), 2, policy);
-    let fallback = (method == Method::Http01).then_some(Method::Dns01Command);
+    let fallback = (method == ChallengeType::Http01).then_some(ChallengeType::Dns01Command);
     cluster.want_own("example.com", method, fallback);
     for part in parts.take(16) {
         let [skipped, kind, offset, _, content @ ..] = part else { continue };

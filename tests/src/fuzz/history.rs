@@ -4,10 +4,10 @@ use core::time::Duration;
 use pico_core::head::{Fields, valid_value};
 use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::history::{
-    Action, Agent, AgentFilter, Cause, History, Input, Introduction, Observation, OfflineFilter,
+    Action, Agent, AgentFilter, AgentReport, Cause, History, Input, Observation, OfflineFilter,
     Options, Outcome, TunnelChange, WebhookOptions, Window,
 };
-use pico_core::internal::records::{Kind, NEVER, Record, VALUE_MAX};
+use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record, VALUE_MAX};
 use pico_core::routing::{EndpointId, Target};
 use pico_core::rpc::Identity;
 use pico_core::{Instant, Machine as _, Seed};
@@ -21,7 +21,7 @@ pub(super) fn values(data: &[u8]) {
         fields.push(b"x-pico-agent", data);
         fields.push(b"x-pico-outage", data);
     }
-    let Introduction { instance, outage } = Introduction::read(&fields);
+    let AgentReport { instance, outage } = AgentReport::read(&fields);
     let mut options = Options::default();
     options.webhook = Some(WebhookOptions::default());
     let (mut now, seed) = (Instant::ZERO, Seed::from_u64(1));
@@ -32,7 +32,7 @@ pub(super) fn values(data: &[u8]) {
     let agent = Agent::new(instance, [10, 0, 0, 1].into(), &Identity::default(), "");
     let record = |kind, key: &str| {
         let (key, value) = (key.as_bytes().into(), Some(data[..data.len().min(VALUE_MAX)].into()));
-        Input::Record(Record { kind, key, version: 1, expires: NEVER, value })
+        Input::Record(Record { kind, key, version: 1, expires: NEVER_EXPIRES, value })
     };
     let mut inputs = vec![Input::Ready];
     inputs.extend(Kind::ENDPOINT_HISTORY.map(|kind| record(kind, "web")));

@@ -7,7 +7,7 @@ use pico_core::auth::Grant;
 use pico_core::host::{Action, Host as _, Input, Port};
 use pico_core::id::{ConnIds, InstanceId, Side, WorkerId};
 use pico_core::internal::management::{CredentialCheck, Index, decode_page, reconcile};
-use pico_core::internal::records::{self, Kind, NEVER, Record};
+use pico_core::internal::records::{self, Kind, NEVER_EXPIRES, Record};
 use pico_core::internal::revocations;
 use pico_core::internal::server::{ToNode, ToVerifier, ToWorker};
 use pico_core::internal::{Principal, Role};
@@ -78,7 +78,8 @@ impl Api {
     fn merge(&mut self, kind: Kind, key: &str, value: &[u8]) {
         let own = self.node.records().record(kind, key.as_bytes());
         let (key, version) = (key.as_bytes().into(), own.map_or(0, |own| own.version + 1));
-        let mut record = Record { kind, key, version, expires: NEVER, value: Some(value.into()) };
+        let mut record =
+            Record { kind, key, version, expires: NEVER_EXPIRES, value: Some(value.into()) };
         if let Some(own) = own
             && let Some(merged) = reconcile(&record, own)
         {
@@ -106,7 +107,7 @@ impl Api {
     fn accepts(&self, token: &[u8]) -> bool {
         let registry = Some(&*self.node.snapshot().registry);
         let (revocations, port) = (&revocations::Index::default(), Port::Upstream);
-        CredentialCheck { registry, revocations, port, now: UNIX, again: false }
+        CredentialCheck { registry, revocations, port, now: UNIX, is_recheck: false }
             .verify(token)
             .is_ok()
     }

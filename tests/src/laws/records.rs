@@ -92,7 +92,7 @@ impl Subject for Records {
 
     fn new(_: &mut Choices, _: Instant) -> (Self, Machine) {
         let mut options = Options::new(ME);
-        options.kind_bytes = KIND_BYTES;
+        options.max_bytes_per_kind = KIND_BYTES;
         let mut machine = Machine::new(options);
         machine.enable_storage();
         (Self::default(), machine)
@@ -134,7 +134,7 @@ impl Subject for Records {
             Step::Peer(peer, None) => Some(Input::PeerGone(*peer)),
             Step::Page(which, through, last, records) => self.respond(*which, |from| {
                 let records = records.clone();
-                Some(Page { from, through: *through, last: *last, records }.encode())
+                Some(Page { from, up_to_sequence: *through, last: *last, records }.encode())
             }),
             Step::Bytes(which, bytes) => self.respond(*which, |_| bytes.clone().map(Bytes::from)),
             Step::Stored(success) => self.finish_write(*success),
@@ -202,7 +202,8 @@ impl Subject for Records {
                 return Err(format!("{kind:?} has a cost of {cost}"));
             }
         }
-        let page = machine.respond(&Request { to: ME, after: 0, skips_history: false }.encode());
+        let page =
+            machine.respond(&Request { to: ME, after_sequence: 0, skips_history: false }.encode());
         let page = Page::decode(&page).map_err(|_| "the page is malformed")?;
         if page.records.iter().any(|record| record.kind.is_secret()) {
             return Err("a secret record is sent without cluster keys".into());

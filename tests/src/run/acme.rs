@@ -9,7 +9,7 @@ use core::net::SocketAddr;
 use core::time::Duration;
 use pico_core::Seed;
 use pico_core::host::{Address, Port};
-use pico_core::internal::acme::{Manager, Method, Options, RenewalState};
+use pico_core::internal::acme::{ChallengeType, Manager, Options, RenewalState};
 use pico_core::internal::certificates::{AcmeClient, Names};
 use pico_core::internal::host::Recipient;
 use pico_core::node::ControlPlane;
@@ -42,7 +42,7 @@ impl Run {
             domains: DOMAINS.map(String::from).into(),
             has_public_ca: false,
             has_http_port: true,
-            dns: Some(Method::Dns01),
+            dns: Some(ChallengeType::Dns01),
             name_server: None,
         };
         let clocks = (self.world.local(process), self.world.unix_time(process));

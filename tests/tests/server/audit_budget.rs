@@ -4,16 +4,17 @@
 
 use pico_core::UnixTime;
 use pico_core::id::InstanceId;
-use pico_core::internal::api::management::Change;
+use pico_core::internal::api::management::AuditEntry;
 use pico_core::internal::records::{Kind, Machine, Options};
 
 /// Stores entries, each with its position, role and tenant. Returns the positions that remain.
 fn kept<'a>(entries: impl Iterator<Item = (usize, (&'a str, String))>) -> Vec<usize> {
     let mut options = Options::new(InstanceId(1));
-    options.kind_bytes = 256 << 10;
+    options.max_bytes_per_kind = 256 << 10;
     let mut records = Machine::new(options);
     for (position, (role, tenant)) in entries {
-        let value = serde_json::to_vec(&Change { role: role.into(), ..Change::default() }).unwrap();
+        let value =
+            serde_json::to_vec(&AuditEntry { role: role.into(), ..AuditEntry::default() }).unwrap();
         let key = format!("{position:04}/{tenant}");
         records.put(Kind::AUDIT, key.as_bytes(), &value, UnixTime::from_unix(0)).unwrap();
     }

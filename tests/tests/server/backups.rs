@@ -7,7 +7,7 @@ use crate::server::management_kit::{UNIX, backup, call, node, ok, restore, send,
 use crate::server::usage::{cluster, deliver, serve_on};
 use pico_core::UnixTime;
 use pico_core::host::Address;
-use pico_core::internal::records::{Kind, NEVER, Record, VALUE_MAX};
+use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record, VALUE_MAX};
 use pico_core::internal::server::ToNode;
 use pico_core::node::Message;
 use serde_json::{Value, json};
@@ -61,7 +61,7 @@ fn restore_keeps_what_was_created_after_the_backup() {
             assert_eq!(new.node.usage("a").requests, u64::from(has_tenant));
             let registry = &new.node.snapshot().registry;
             assert_eq!(registry.credentials.iter().count(), usize::from(has_tenant) + steps % 2);
-            assert_eq!(registry.tenants.get("a").unwrap().deleted >= UNIX, steps > 1);
+            assert_eq!(registry.tenants.get("a").unwrap().deleted_at >= UNIX, steps > 1);
         }
     }
 }
@@ -106,7 +106,7 @@ fn restore_that_fails_halfway_is_audited() {
     let value: Arc<[u8]> = vec![0; VALUE_MAX].into();
     let record = |number: u16| {
         let (key, value) = (number.to_be_bytes().into(), Some(Arc::clone(&value)));
-        Record { kind: Kind::ACME, key, version: 1, expires: NEVER, value }
+        Record { kind: Kind::ACME, key, version: 1, expires: NEVER_EXPIRES, value }
     };
     ok(old, "PUT /tenants/a", "");
     store(old, vec![record(0)]);

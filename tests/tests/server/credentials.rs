@@ -518,7 +518,7 @@ fn node_with_a_late_clock_dates_a_deletion_by_its_peers_and_reports_nodes_withou
     let mut problems = problems["problems"].as_array().unwrap().iter();
     assert_eq!(problems.find(|it| it["kind"] == "objects_not_enforced").unwrap()["total"], 2);
     assert_eq!(mesh.request(0, "DELETE /tenants/acme").0, 200);
-    let deleted = mesh.nodes[0].node.snapshot().registry.tenants.get("acme").unwrap().deleted;
+    let deleted = mesh.nodes[0].node.snapshot().registry.tenants.get("acme").unwrap().deleted_at;
     assert!(deleted.cast_signed() >= mesh.unix() - 1);
 }
 

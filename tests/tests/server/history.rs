@@ -7,10 +7,10 @@ use pico_core::Instant;
 use pico_core::event::{AgentState, Event};
 use pico_core::head::Fields;
 use pico_core::internal::history::{
-    Agent, AgentFilter, Cause, Input, Introduction, Observation, OfflineFilter, Options, Outage,
-    PeerState, Stranger, TunnelChange, Validity, Window,
+    Agent, AgentFilter, AgentReport, Cause, Input, Observation, OfflineFilter, Options, Outage,
+    PeerState, TokenValidity, TunnelChange, UnattributedFailure, Window,
 };
-use pico_core::internal::records::{Kind, NEVER, Record};
+use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record};
 use pico_core::rpc::Identity;
 use pico_sim::table;
 use serde_json::json;
@@ -198,8 +198,8 @@ fn failed_handshake_is_attributed_by_address_and_unknown_peers_evict_no_history(
     net.close(&gone, Cause::Shutdown);
     net.pass(5);
     let stranger = |address: [u8; 4], name: &str| {
-        let stranger = Stranger::new(address.into(), Cause::CertificateRejected, false);
-        Input::Observed(Observation::Stranger(stranger.with_tls(Some(48), name)))
+        let stranger = UnattributedFailure::new(address.into(), Cause::CertificateRejected, false);
+        Input::Observed(Observation::Unattributed(stranger.with_tls(Some(48), name)))
     };
     net.input(1, stranger([192, 0, 2, 1], "pico.test"));
     for number in 0..=255 {
@@ -332,8 +332,12 @@ fn unverified_failures_with_one_reason_are_one_event() {
     net.close(&tunnel, Cause::AgentKilled);
     net.pass(100);
     for host in 1..=120 {
-        let stranger = Stranger::new([203, 0, 113, host].into(), Cause::TokenMissing, false);
-        net.input(1, Input::Observed(Observation::Stranger(stranger.with_claim(id("shop"), ""))));
+        let stranger =
+            UnattributedFailure::new([203, 0, 113, host].into(), Cause::TokenMissing, false);
+        net.input(
+            1,
+            Input::Observed(Observation::Unattributed(stranger.with_claim(id("shop"), ""))),
+        );
     }
     net.pass(5);
     let expected = ["connected", "disconnected agent_killed", "refused token_missing x120"];
@@ -349,8 +353,9 @@ fn offline_endpoints_are_filtered_by_their_latest_activity_and_by_reason() {
     }
     net.pass(100);
     net.refuse(0, "refused", agent("a", 2), true);
-    let stranger = Stranger::new([192, 0, 2, 3].into(), Cause::CertificateRejected, false);
-    net.input(0, Input::Observed(Observation::Stranger(stranger)));
+    let stranger =
+        UnattributedFailure::new([192, 0, 2, 3].into(), Cause::CertificateRejected, false);
+    net.input(0, Input::Observed(Observation::Unattributed(stranger)));
     let tunnel = net.open(0, "recent", agent("a", 4));
     net.close(&tunnel, Cause::NetworkLost);
     let window = Window { since: Some(Duration::from_secs(50)), ..Window::default() };
@@ -382,11 +387,12 @@ fn agent_list_filtered_by_endpoint_shows_the_state_for_that_endpoint() {
 fn agents_are_grouped_filtered_and_paged() {
     let mut net = three();
     let day = Duration::from_hours(24);
-    let token = |days| Validity { expires: Instant::ZERO + day * days, notice: day * 7 };
+    let token =
+        |days| TokenValidity { expires: Instant::ZERO + day * days, warning_period: day * 7 };
     let identity = Identity { id: "c".into(), agent: "pico/0.0.9".into() };
     let old = Agent::new(None, [10, 0, 0, 1].into(), &identity, "customer");
     let renewed = net.open_with(0, "x", TunnelChange::Opened(agent("a", 1), Some(token(1)), None));
-    net.change(&renewed, TunnelChange::Renewed("a".into(), token(30)));
+    net.change(&renewed, TunnelChange::TokenRenewed("a".into(), token(30)));
     net.open(1, "y", agent("a", 1));
     net.open_with(1, "y", TunnelChange::Opened(agent("b", 2), Some(token(3)), None));
     _ = [0, 2].map(|node| net.open(node, "zone", old.clone()));
@@ -407,7 +413,7 @@ fn agents_are_grouped_filtered_and_paged() {
     }
     let first = net.agents(2, &none());
     assert_eq!((&first["total"], &first["items"][0]["endpoints"]), (&json!(3), &json!(["x", "y"])));
-    let after = AgentFilter::cursor(first["next"].as_str().unwrap());
+    let after = AgentFilter::parse_cursor(first["next"].as_str().unwrap());
     let second = net.agents(2, &AgentFilter { after, ..none() });
     assert_eq!((column(&second["items"], "name"), &second["next"]), (json!(["c"]), &json!(null)));
 }
@@ -458,18 +464,18 @@ fn agent_instance_and_outage_headers_are_bounded_and_ignored_if_malformed() {
         let mut fields = Fields::new();
         fields.push(b"X-Pico-Agent", instance.as_bytes());
         fields.push(b"X-Pico-Outage", outage.as_bytes());
-        Introduction::read(&fields)
+        AgentReport::read(&fields)
     };
     let errors = vec![(Cause::NetworkLost, 1), (Cause::Unknown, 2)];
     let outage = Some(Outage { duration: Duration::from_millis(1_500), errors });
-    let expected = Introduction { instance: Some(0xab), outage };
+    let expected = AgentReport { instance: Some(0xab), outage };
     assert_eq!(read("00000000000000ab", "1500; network_lost=1; new=2"), expected);
     let mut fields = Fields::new();
     expected.write(&mut fields);
-    assert_eq!(Introduction::read(&fields), expected);
+    assert_eq!(AgentReport::read(&fields), expected);
     for (instance, outage) in [("ab", "-1"), ("+000000000000001", "1; a"), ("", "1; a=9999999999")]
     {
-        assert_eq!(read(instance, outage), Introduction::default());
+        assert_eq!(read(instance, outage), AgentReport::default());
     }
     let many =
         Cause::ALL.iter().fold("1".to_owned(), |text, cause| text + "; " + cause.name() + "=1");
@@ -490,7 +496,8 @@ fn example_records_in_the_specification_are_decoded() {
     for row in table::rows(&table::page("history.md"), "record key") {
         let (kind, key) = (Kind::new(row[1].parse().unwrap()).unwrap(), row[0].as_bytes().into());
         let value = Some(HEXLOWER.decode(row[2].replace(' ', "").as_bytes()).unwrap().into());
-        net.nodes[0].merge(net.now, &Record { kind, key, version: 1, expires: NEVER, value });
+        net.nodes[0]
+            .merge(net.now, &Record { kind, key, version: 1, expires: NEVER_EXPIRES, value });
     }
     let expected = ["connected", "disconnected token_expired", "refused certificate_rejected"];
     assert_eq!(net.story(0, "web"), expected);

@@ -175,7 +175,7 @@ impl Net {
                     member.merge(now, &Record { kind, key, version, expires, value: Some(value) });
                     self.writes += usize::from(kind != Kind::NODE_HISTORY);
                 }
-                Action::Deliver(delivery) => {
+                Action::DeliverWebhook(delivery) => {
                     let endpoint = delivery.endpoint.clone();
                     let is_preview = endpoint.as_str().starts_with("preview-");
                     let outcome =

@@ -3,7 +3,7 @@
 
 use pico_core::id::InstanceId;
 use pico_core::internal::records::{
-    Action, Input, KEY_MAX, Kind, Machine, NEVER, Options, Page, Record, Request, Summary,
+    Action, Input, KEY_MAX, Kind, Machine, NEVER_EXPIRES, Options, Page, Record, Request, Summary,
     VALUE_MAX, WriteError,
 };
 use pico_core::node::RecordBatch;
@@ -105,7 +105,7 @@ fn revocations_replicate_without_waiting_for_a_large_history() {
     let mut net = Net::new(2, |_| {});
     for (kind, count) in [(Kind::NODE_HISTORY, 40_u8), (Kind::REVOCATION, 6)] {
         for key in 0..count {
-            net.nodes[0].put(kind, &[key], &vec![0; 60_000], NEVER).unwrap();
+            net.nodes[0].put(kind, &[key], &vec![0; 60_000], NEVER_EXPIRES).unwrap();
         }
     }
     net.poll();
@@ -172,12 +172,12 @@ fn nodes_converge_on_the_winning_versions_despite_failures_and_clock_skew() {
 fn sync_transfers_each_of_100_000_records_once_and_then_only_changes() {
     let mut net = Net::new(3, |_| ());
     for number in 0..100_000 {
-        net.nodes[0].put(KIND, format!("{number:0128}").as_bytes(), b"", NEVER).unwrap();
+        net.nodes[0].put(KIND, format!("{number:0128}").as_bytes(), b"", NEVER_EXPIRES).unwrap();
     }
     net.settle(MINUTE);
     assert_eq!(net.nodes[2].iter(KIND).count(), 100_000);
     assert_eq!(std::mem::take(&mut net.transferred), 200_000);
-    net.nodes[1].put(KIND, b"new", b"value", NEVER).unwrap();
+    net.nodes[1].put(KIND, b"new", b"value", NEVER_EXPIRES).unwrap();
     net.settle(MINUTE);
     assert_eq!(net.nodes[0].get(KIND, b"new"), Some(&b"value"[..]));
     assert_eq!(net.transferred, 2);
@@ -187,37 +187,37 @@ fn sync_transfers_each_of_100_000_records_once_and_then_only_changes() {
 fn write_overrides_a_record_from_a_faster_clock_but_import_does_not() {
     let mut net = Net::new(2, |_| ());
     net.set_unix_time(0, 1_000);
-    net.nodes[0].put(KIND, b"a", b"first", NEVER).unwrap();
+    net.nodes[0].put(KIND, b"a", b"first", NEVER_EXPIRES).unwrap();
     net.settle(MINUTE);
     net.nodes[1].delete(KIND, b"a").unwrap();
     net.settle(MINUTE);
-    net.nodes[0].import(KIND, b"a", b"imported", NEVER).unwrap();
+    net.nodes[0].import(KIND, b"a", b"imported", NEVER_EXPIRES).unwrap();
     assert_eq!(net.nodes[0].get(KIND, b"a"), None);
 }
 
 #[test]
 fn full_record_kind_rejects_writes_until_expiry_without_affecting_other_kinds() {
-    let mut net = Net::new(1, |options| options.kind_bytes = 600);
+    let mut net = Net::new(1, |options| options.max_bytes_per_kind = 600);
     let soon = UnixTime::from_unix(10);
     net.nodes[0].put(KIND, b"a", b"", soon).unwrap();
-    net.nodes[0].put(KIND, b"b", b"", NEVER).unwrap();
-    assert_eq!(net.nodes[0].put(KIND, b"c", b"", NEVER), Err(WriteError::Full));
-    net.nodes[0].put(OTHER, b"c", b"", NEVER).unwrap();
+    net.nodes[0].put(KIND, b"b", b"", NEVER_EXPIRES).unwrap();
+    assert_eq!(net.nodes[0].put(KIND, b"c", b"", NEVER_EXPIRES), Err(WriteError::Full));
+    net.nodes[0].put(OTHER, b"c", b"", NEVER_EXPIRES).unwrap();
     net.set_unix_time(0, 10);
     assert_eq!(net.nodes[0].get(KIND, b"a"), None);
     net.set_unix_time(0, 9);
     assert!(net.nodes[0].get(KIND, b"a").is_some(), "a wrong clock must not destroy a record");
     net.set_unix_time(0, 10);
-    net.nodes[0].put(KIND, b"c", b"", NEVER).unwrap();
+    net.nodes[0].put(KIND, b"c", b"", NEVER_EXPIRES).unwrap();
     assert_eq!(net.nodes[0].iter(KIND).count(), 2);
 }
 
 #[test]
 fn records_that_did_not_fit_are_pulled_again() {
-    let mut net = Net::new(3, |options| options.kind_bytes = 300);
+    let mut net = Net::new(3, |options| options.max_bytes_per_kind = 300);
     net.nodes[0].put(KIND, b"a", b"", UnixTime::from_unix(10)).unwrap();
-    net.nodes[1].put(KIND, b"b", b"", NEVER).unwrap();
-    net.nodes[2].put(KIND, b"c", b"", NEVER).unwrap();
+    net.nodes[1].put(KIND, b"b", b"", NEVER_EXPIRES).unwrap();
+    net.nodes[2].put(KIND, b"c", b"", NEVER_EXPIRES).unwrap();
     net.settle(MINUTE);
     assert_eq!(net.records(0).len(), 2);
     (0..3).for_each(|node| net.set_unix_time(node, 10));
@@ -231,17 +231,20 @@ fn records_that_did_not_fit_are_pulled_again() {
 fn oversized_keys_and_values_are_rejected() {
     let mut node = Machine::new(Options::new(instance_id(0)));
     for (key, value) in [(0, 0), (KEY_MAX + 1, 0), (1, VALUE_MAX + 1)] {
-        assert_eq!(node.put(KIND, &vec![0; key], &vec![0; value], NEVER), Err(WriteError::Size));
+        assert_eq!(
+            node.put(KIND, &vec![0; key], &vec![0; value], NEVER_EXPIRES),
+            Err(WriteError::Size)
+        );
     }
-    node.put(KIND, &vec![0; KEY_MAX], &vec![0; VALUE_MAX], NEVER).unwrap();
+    node.put(KIND, &vec![0; KEY_MAX], &vec![0; VALUE_MAX], NEVER_EXPIRES).unwrap();
 }
 
 #[test]
 fn secret_records_are_replicated_only_with_cluster_keys() {
     for keys in [false, true] {
         let mut net = Net::new(2, |options| options.share_secrets = keys);
-        net.nodes[0].put(SECRET, b"key", b"private", NEVER).unwrap();
-        net.nodes[0].put(KIND, b"key", b"public", NEVER).unwrap();
+        net.nodes[0].put(SECRET, b"key", b"private", NEVER_EXPIRES).unwrap();
+        net.nodes[0].put(KIND, b"key", b"public", NEVER_EXPIRES).unwrap();
         net.settle(MINUTE);
         assert_eq!(net.nodes[1].get(SECRET, b"key").is_some(), keys);
         assert_eq!(net.transferred, 1 + usize::from(keys));
@@ -259,19 +262,20 @@ fn storage_actions(node: &mut Machine) -> Vec<Action> {
 fn a_failed_write_is_reported_and_retried_with_all_records() {
     let mut node = Machine::new(Options::new(instance_id(0)));
     node.enable_storage();
-    let old = Record { kind: KIND, key: [0].into(), version: 1, expires: NEVER, value: None };
+    let old =
+        Record { kind: KIND, key: [0].into(), version: 1, expires: NEVER_EXPIRES, value: None };
     node.handle(Instant::ZERO, Input::Restore(vec![old]));
     assert_eq!(storage_actions(&mut node), []);
-    let through = node.put(KIND, b"a", b"", NEVER).unwrap();
+    let up_to_sequence = node.put(KIND, b"a", b"", NEVER_EXPIRES).unwrap();
     let all: Vec<Record> = node.iter(KIND).cloned().collect();
     assert_eq!(storage_actions(&mut node), [Action::Store(RecordBatch::append(all[1..].to_vec()))]);
     node.handle(Instant::ZERO, Input::Stored(false));
-    assert_eq!(storage_actions(&mut node), [Action::Stored { through, success: false }]);
+    assert_eq!(storage_actions(&mut node), [Action::Stored { up_to_sequence, success: false }]);
     let retry = node.deadline().unwrap();
     node.tick(retry);
     assert_eq!(storage_actions(&mut node), [Action::Store(RecordBatch::replace(all))]);
     node.handle(retry, Input::Stored(true));
-    assert_eq!(storage_actions(&mut node), [Action::Stored { through, success: true }]);
+    assert_eq!(storage_actions(&mut node), [Action::Stored { up_to_sequence, success: true }]);
     assert_eq!((node.deadline(), node.final_batch()), (None, None));
 }
 
@@ -281,7 +285,7 @@ fn storage_is_compacted_when_most_of_it_is_obsolete() {
     node.enable_storage();
     let mut compactions = 0;
     for _ in 0..100 {
-        node.put(KIND, b"a", &vec![0; VALUE_MAX], NEVER).unwrap();
+        node.put(KIND, b"a", &vec![0; VALUE_MAX], NEVER_EXPIRES).unwrap();
         let last = storage_actions(&mut node).pop();
         compactions +=
             usize::from(matches!(last, Some(Action::Store(batch)) if batch.replaces_all()));

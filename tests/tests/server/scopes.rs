@@ -10,7 +10,7 @@ use crate::server::management_kit::{backup, managed, ok};
 use pico_core::host::{Address, Port};
 use pico_core::http2::PREFACE;
 use pico_core::internal::Role;
-use pico_core::internal::history::{Cause, Input, Observation, Stranger};
+use pico_core::internal::history::{Cause, Input, Observation, UnattributedFailure};
 use pico_core::internal::server::ToNode;
 use pico_core::node::{Message, PortRange};
 use pico_core::routing::PublicUrl;
@@ -115,8 +115,9 @@ fn populate(rig: &mut Rig, name: &str) -> [Agent; 2] {
     agent.say(rig, stream, data(b"x", true));
     let lost = Agent::online(rig, 0, name);
     rig.lose(lost.at);
-    let stranger = Stranger::new([192, 0, 2, 7].into(), Cause::Forbidden, false);
-    let seen = Input::Observed(Observation::Stranger(stranger.with_claim(id("acme-api"), name)));
+    let stranger = UnattributedFailure::new([192, 0, 2, 7].into(), Cause::Forbidden, false);
+    let seen =
+        Input::Observed(Observation::Unattributed(stranger.with_claim(id("acme-api"), name)));
     rig.write_to(Address::Node, Message::Node(ToNode::History(seen.into())));
     [agent, Agent::online(rig, 0, &format!("{name}-db/tcp"))]
 }

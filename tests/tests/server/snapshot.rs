@@ -5,7 +5,7 @@ use crate::server::kit::Rig;
 use crate::server::revocations::{response, send, settings};
 use pico_core::endpoints::{Rule, Rules};
 use pico_core::host::{Address, Port};
-use pico_core::internal::acme::{self, Input, Manager, Method};
+use pico_core::internal::acme::{self, ChallengeType, Input, Manager};
 use pico_core::internal::certificates::{
     AcmeClient, Action, CertificateUpdate, Names, Row, ToAcme,
 };
@@ -42,7 +42,7 @@ impl Site {
             domains: domains.iter().map(|name| (*name).into()).collect(),
             has_public_ca: true,
             has_http_port: true,
-            dns: Some(Method::Dns01),
+            dns: Some(ChallengeType::Dns01),
             name_server: None,
         };
         let time = (rig.now, UnixTime::from_unix(1_800_000_000));
@@ -86,7 +86,7 @@ impl Site {
         }
     }
 
-    pub(crate) fn wanted(&self) -> Vec<(String, Method)> {
+    pub(crate) fn wanted(&self) -> Vec<(String, ChallengeType)> {
         self.client.manager().status().into_iter().map(|it| (it.name, it.method)).collect()
     }
 }
@@ -147,7 +147,8 @@ fn custom_domains_get_certificates_unless_covered_passed_through_or_private() {
     let files = vec![file("proxy", "own.example.org"), file("admin", "shop.example.org")];
     site.send(ToNode::Certificates(CertificateUpdate::Files(Arc::new(files))));
     site.settle();
-    let expected = [("*.example.com", Method::Dns01), ("shop.example.org", Method::Http01)];
+    let expected =
+        [("*.example.com", ChallengeType::Dns01), ("shop.example.org", ChallengeType::Http01)];
     assert_eq!(site.wanted(), expected.map(|(name, method)| (name.to_owned(), method)));
     assert_eq!(site.skipped, ["shop.internal"], "a skipped host is reported once");
 }

@@ -37,8 +37,10 @@ fn history_of_a_deleted_tenant_causes_no_event_and_does_not_return_after_a_parti
     net.pass(5);
     net.isolated.insert(2);
     // The clock of the deleting node plays no part.
-    let deletion =
-        Input::TenantDeleted("acme".into(), Deletion { epoch: 1, unix: 0, is_reused: true });
+    let deletion = Input::TenantDeleted(
+        "acme".into(),
+        Deletion { epoch: 1, deleted_at: 0, is_name_reused: true },
+    );
     (0..2).for_each(|node| net.input(node, deletion.clone()));
     net.open(0, "acme-api", agent("new", 3));
     net.pass(5);

@@ -120,12 +120,12 @@ fn certificate_is_wanted_once_both_records_exist() {
         resolve(rig, &answer);
         let domain = ok(rig, "GET /domains/*.home.example.org", "");
         assert_eq!((&domain["status"], &*missing(&domain)), (&json!(status), names), "{answer:?}");
-        assert_eq!(rig.node.snapshot().registry.reached.len(), usize::from(is_wanted));
+        assert_eq!(rig.node.snapshot().registry.verified_domains.len(), usize::from(is_wanted));
     }
     ok(rig, "DELETE /domains/*.home.example.org", "");
     assert_eq!(missing(&ok(rig, PUT, &to("bob"))).len(), 2);
     resolve(rig, &alias("bob.pico.example.org"));
-    assert!(rig.node.snapshot().registry.reached.is_empty());
+    assert!(rig.node.snapshot().registry.verified_domains.is_empty());
 }
 
 #[test]
@@ -149,6 +149,7 @@ fn wildcard_without_the_responder_routes_and_reports_the_missing_certificate() {
     resolve(rig, &dns("acme", TARGET));
     assert!(ok(rig, PUT, &to("acme"))["message"].to_string().contains("certificate"));
     assert!(
-        leads(rig, "a.home.example.org", "acme") && rig.node.snapshot().registry.reached.is_empty()
+        leads(rig, "a.home.example.org", "acme")
+            && rig.node.snapshot().registry.verified_domains.is_empty()
     );
 }

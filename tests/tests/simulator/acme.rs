@@ -1,6 +1,6 @@
 //! The ACME managers of a cluster, with a CA that has the rate limits of Let's Encrypt.
 
-use pico_core::internal::acme::{Method, Status};
+use pico_core::internal::acme::{ChallengeType, Status};
 use pico_sim::acme::{Cluster, DAY, HOUR, MINUTE, Policy, run_with_faults};
 use pico_sim::effort;
 
@@ -8,7 +8,7 @@ pub(crate) const NAME: &str = "example.com";
 
 pub(crate) fn cluster(policy: Policy) -> Cluster {
     let mut cluster = Cluster::new(1, 3, policy);
-    cluster.want(NAME, Method::Http01);
+    cluster.want(NAME, ChallengeType::Http01);
     cluster
 }
 
@@ -39,8 +39,8 @@ fn the_same_seed_gives_the_same_run() {
 #[test]
 fn each_name_is_issued_once_and_restarts_and_new_nodes_order_nothing() {
     let mut cluster = cluster(Policy { needs_binding: true, ..Policy::default() });
-    cluster.want("*.example.com", Method::Dns01);
-    cluster.want("*.example.net", Method::Dns01Command);
+    cluster.want("*.example.com", ChallengeType::Dns01);
+    cluster.want("*.example.net", ChallengeType::Dns01Command);
     cluster.run(MINUTE);
     let requests = cluster.ca.requests;
     (0..3).for_each(|node| cluster.start(node));
@@ -60,7 +60,7 @@ fn a_new_node_that_cannot_join_waits_for_another_node_or_five_minutes() {
         let mut cluster = Cluster::new(1, 2, Policy::default());
         cluster.kill(1);
         cluster.fail_join(0);
-        cluster.want(NAME, Method::Http01);
+        cluster.want(NAME, ChallengeType::Http01);
         cluster.run(3 * MINUTE);
         assert_eq!(cluster.ca.requests, 0, "{:#?}", cluster.log);
         if has_company {
@@ -73,7 +73,7 @@ fn a_new_node_that_cannot_join_waits_for_another_node_or_five_minutes() {
         cluster.kill(1);
         cluster.start(0);
         cluster.fail_join(0);
-        cluster.want("www.example.com", Method::Http01);
+        cluster.want("www.example.com", ChallengeType::Http01);
         cluster.run(MINUTE);
         assert!(cluster.serves("www.example.com"), "{:#?}", cluster.log);
     }
@@ -180,8 +180,9 @@ fn no_node_sends_a_request_before_retry_after() {
 #[test]
 fn a_rate_limited_name_waits_while_other_names_proceed() {
     let mut cluster = Cluster::new(1, 1, Policy { has_ari: false, ..Policy::default() });
-    (0..51).for_each(|index| cluster.want(&format!("{index:02}.example.org"), Method::Http01));
-    cluster.want(NAME, Method::Http01);
+    (0..51)
+        .for_each(|index| cluster.want(&format!("{index:02}.example.org"), ChallengeType::Http01));
+    cluster.want(NAME, ChallengeType::Http01);
     cluster.run(HOUR);
     assert!(cluster.serves(NAME) && !cluster.serves("50.example.org"));
     cluster.run(4 * HOUR);
@@ -193,7 +194,7 @@ fn a_rate_limited_name_waits_while_other_names_proceed() {
 fn many_names_are_ordered_within_the_limit_of_the_account() {
     let mut cluster = Cluster::new(1, 1, Policy { has_ari: false, ..Policy::default() });
     (0..effort::of(200, 600))
-        .for_each(|index| cluster.want(&format!("{index}.example"), Method::Http01));
+        .for_each(|index| cluster.want(&format!("{index}.example"), ChallengeType::Http01));
     cluster.run(20 * MINUTE);
     assert!((140..=170).contains(&cluster.ca.issued.len()), "{}", cluster.ca.issued.len());
     cluster.run(6 * HOUR);
@@ -268,7 +269,7 @@ fn a_node_that_orders_before_it_joins_does_not_replace_the_account() {
 fn a_failing_dns_command_does_not_stop_the_checks_of_other_names() {
     let mut cluster = with_certificate(Policy::default());
     cluster.misdirected.insert("_acme-challenge.example.net".into());
-    cluster.want("*.example.net", Method::Dns01Command);
+    cluster.want("*.example.net", ChallengeType::Dns01Command);
     cluster.run(HOUR);
     cluster.ca.issued[0].window = (cluster.unix_time(), cluster.unix_time());
     cluster.run(8 * HOUR);

@@ -1,7 +1,7 @@
 //! How the ACME managers cope with slow and failing names, the CA's errors and full disks.
 
 use crate::simulator::acme::{NAME, cluster, status, with_certificate};
-use pico_core::internal::acme::{Method, RenewalState};
+use pico_core::internal::acme::{ChallengeType, RenewalState};
 use pico_sim::acme::{Cluster, DAY, HOUR, MINUTE, Policy, Quirk};
 
 const OTHER: &str = "www.example.org";
@@ -35,15 +35,15 @@ fn error(cluster: &Cluster) -> String {
 #[test]
 fn own_names_go_first_even_after_a_failure_and_with_an_exhausted_budget() {
     let mut cluster = with_quirks(1, &[]);
-    (0..160).for_each(|index| cluster.want(&format!("{index}.example"), Method::Http01));
-    cluster.want_own(NAME, Method::Http01, None);
+    (0..160).for_each(|index| cluster.want(&format!("{index}.example"), ChallengeType::Http01));
+    cluster.want_own(NAME, ChallengeType::Http01, None);
     cluster.set_offline(0, true);
     cluster.run(10);
     cluster.set_offline(0, false);
     cluster.run(10 * MINUTE);
     assert_eq!(cluster.ca.issued[0].name, NAME);
     assert!(cluster.run_until_request(MINUTE, |url| url.contains("certificate")).is_some());
-    cluster.want_own(OTHER, Method::Http01, None);
+    cluster.want_own(OTHER, ChallengeType::Http01, None);
     assert_served_after(&mut cluster, 10, OTHER);
 }
 
@@ -60,7 +60,7 @@ fn domains_of_one_tenant_do_not_delay_those_of_another() {
 fn failure_in_a_pending_authorization_is_reported_immediately() {
     let mut cluster = with_quirks(1, &[Quirk::StepCa]);
     cluster.misdirected.insert(NAME.into());
-    cluster.want(NAME, Method::Http01);
+    cluster.want(NAME, ChallengeType::Http01);
     for (seconds, failures) in [(8, 1), (65, 2)] {
         cluster.run(seconds);
         assert!(error(&cluster).contains("no answer found"), "{:#?}", cluster.log);
@@ -72,7 +72,7 @@ fn failure_in_a_pending_authorization_is_reported_immediately() {
 fn failed_challenge_is_not_validated_again_after_a_gateway_timeout() {
     let mut cluster = with_quirks(1, &[Quirk::StepCa]);
     cluster.misdirected.insert(NAME.into());
-    cluster.want(NAME, Method::Http01);
+    cluster.want(NAME, ChallengeType::Http01);
     fail_after(&mut cluster, "authorization", (504, ""), 0);
     let sent = [(); 2].map(|()| cluster.run_until_request(20, |url| url.contains("http-01")));
     assert_eq!(sent, [Some(0), None]);
@@ -83,8 +83,8 @@ fn failed_challenge_is_not_validated_again_after_a_gateway_timeout() {
 fn stalled_validation_is_reported_and_does_not_block_other_names() {
     let mut cluster = with_quirks(3, &[]);
     cluster.ca.stalled.insert(NAME.into());
-    cluster.want_own(NAME, Method::Http01, None);
-    cluster.want(OTHER, Method::Http01);
+    cluster.want_own(NAME, ChallengeType::Http01, None);
+    cluster.want(OTHER, ChallengeType::Http01);
     assert_served_after(&mut cluster, 25, OTHER);
     assert_eq!(error(&cluster), "");
     cluster.run(5 * MINUTE);
@@ -97,10 +97,10 @@ fn stalled_validation_is_reported_and_does_not_block_other_names() {
 fn failing_dns_command_does_not_block_other_names() {
     let mut cluster = with_quirks(1, &[]);
     cluster.misdirected.insert("_acme-challenge.example.com".into());
-    cluster.want_own("*.example.com", Method::Dns01Command, None);
+    cluster.want_own("*.example.com", ChallengeType::Dns01Command, None);
     cluster.run(HOUR);
     cluster.run_until_request(HOUR, |_| true);
-    cluster.want(OTHER, Method::Http01);
+    cluster.want(OTHER, ChallengeType::Http01);
     assert_served_after(&mut cluster, 40, OTHER);
 }
 
@@ -108,10 +108,10 @@ fn failing_dns_command_does_not_block_other_names() {
 fn hanging_dns_command_does_not_block_other_names_on_any_node() {
     let mut cluster = with_quirks(3, &[]);
     cluster.command_time = DAY;
-    cluster.want_own("*.example.com", Method::Dns01Command, None);
+    cluster.want_own("*.example.com", ChallengeType::Dns01Command, None);
     for index in 0..12 {
         let name = format!("{index}.example");
-        cluster.want(&name, Method::Http01);
+        cluster.want(&name, ChallengeType::Http01);
         assert_served_after(&mut cluster, 45, &name);
         cluster.run(7 * MINUTE);
     }
@@ -124,9 +124,9 @@ fn slow_dns_commands_run_one_at_a_time_and_their_orders_complete() {
     cluster.command_time = 30;
     let wildcards = ["*.example.com", "*.example.net"];
     for name in wildcards {
-        cluster.want_own(name, Method::Dns01Command, None);
+        cluster.want_own(name, ChallengeType::Dns01Command, None);
     }
-    (0..20).for_each(|index| cluster.want(&format!("{index}.example"), Method::Http01));
+    (0..20).for_each(|index| cluster.want(&format!("{index}.example"), ChallengeType::Http01));
     assert_served_after(&mut cluster, 25, "0.example");
     assert_eq!(cluster.txt_records.len(), 1);
     assert_served_after(&mut cluster, 25, wildcards[0]);
@@ -139,18 +139,18 @@ fn slow_dns_commands_run_one_at_a_time_and_their_orders_complete() {
 fn error_for_a_custom_domain_does_not_delay_own_names() {
     for problem in [(429, "rateLimited"), (500, "serverInternal")] {
         let mut cluster = with_quirks(1, &[]);
-        cluster.want(OTHER, Method::Http01);
+        cluster.want(OTHER, ChallengeType::Http01);
         fail_after(&mut cluster, "account", problem, DAY);
-        cluster.want_own(NAME, Method::Http01, None);
+        cluster.want_own(NAME, ChallengeType::Http01, None);
         assert_served_after(&mut cluster, 10, NAME);
     }
 }
 
 #[test]
 fn own_name_falls_back_to_dns_and_keeps_the_challenge_that_works() {
-    for dns in [Method::Dns01, Method::Dns01Command] {
+    for dns in [ChallengeType::Dns01, ChallengeType::Dns01Command] {
         let mut cluster = with_quirks(3, &[Quirk::BlockedHttp]);
-        cluster.want_own(NAME, Method::Http01, Some(dns));
+        cluster.want_own(NAME, ChallengeType::Http01, Some(dns));
         assert_served_after(&mut cluster, 20, NAME);
         cluster.run(70 * DAY);
         assert_eq!((cluster.ca.issued.len(), cluster.ca.failed_validations), (2, 1));
@@ -161,7 +161,10 @@ fn own_name_falls_back_to_dns_and_keeps_the_challenge_that_works() {
         cluster.ca.quirks.clear();
         cluster.renew(1, NAME);
         cluster.run(MINUTE);
-        assert_eq!((cluster.ca.issued.len(), status(&cluster, 0).method), (3, Method::Http01));
+        assert_eq!(
+            (cluster.ca.issued.len(), status(&cluster, 0).method),
+            (3, ChallengeType::Http01)
+        );
         assert!(cluster.ca.limits_hit.is_empty() && cluster.txt_records.is_empty());
     }
 }
@@ -172,7 +175,7 @@ fn deactivated_account_is_replaced_once_for_the_whole_cluster() {
         let mut cluster = with_certificate(Policy::default());
         cluster.ca.quirks.extend(quirks);
         cluster.ca.deactivated.insert(0);
-        cluster.want(OTHER, Method::Http01);
+        cluster.want(OTHER, ChallengeType::Http01);
         assert_served_after(&mut cluster, 15, OTHER);
         cluster.kill(0);
         assert_served_after(&mut cluster, 100 * DAY, NAME);
@@ -184,7 +187,7 @@ fn deactivated_account_is_replaced_once_for_the_whole_cluster() {
 #[test]
 fn account_is_kept_if_only_a_request_is_unauthorized() {
     let mut cluster = with_certificate(Policy::default());
-    cluster.want(OTHER, Method::Http01);
+    cluster.want(OTHER, ChallengeType::Http01);
     fail_after(&mut cluster, "nonce", (403, "unauthorized"), 0);
     assert_served_after(&mut cluster, 15, OTHER);
     assert_eq!(cluster.ca.accounts.len(), 1);
@@ -215,7 +218,7 @@ fn challenge_stays_published_after_a_failed_poll_or_a_long_retry_after() {
     let problems = [(502, ""), (503, "serverInternal"), (429, "rateLimited"), (200, "")];
     for (problem, retry_after) in problems.into_iter().flat_map(|it| [(it, 0), (it, DAY)]) {
         let mut cluster = with_quirks(2, &[Quirk::SlowValidation, Quirk::LongRetryAfter]);
-        cluster.want(NAME, Method::Http01);
+        cluster.want(NAME, ChallengeType::Http01);
         fail_after(&mut cluster, "http-01", problem, retry_after);
         for _ in 0..90 {
             cluster.run(1);
@@ -228,7 +231,7 @@ fn challenge_stays_published_after_a_failed_poll_or_a_long_retry_after() {
 #[test]
 fn txt_record_of_a_suspended_order_is_removed_by_the_node_that_finishes_it() {
     let mut cluster = with_quirks(2, &[Quirk::SlowValidation, Quirk::LongRetryAfter]);
-    cluster.want(NAME, Method::Dns01Command);
+    cluster.want(NAME, ChallengeType::Dns01Command);
     cluster.run(30);
     assert_eq!(cluster.txt_records.len(), 1);
     cluster.kill(0);
@@ -240,7 +243,7 @@ fn txt_record_of_a_suspended_order_is_removed_by_the_node_that_finishes_it() {
 fn validation_that_fails_during_a_suspension_causes_a_backoff() {
     let mut cluster = with_quirks(1, &[Quirk::SlowValidation, Quirk::LongRetryAfter]);
     cluster.misdirected.insert(NAME.into());
-    cluster.want(NAME, Method::Http01);
+    cluster.want(NAME, ChallengeType::Http01);
     cluster.run(HOUR);
     assert!(error(&cluster).contains("no answer found"), "{:#?}", cluster.log);
     assert_eq!(cluster.ca.limits_hit, [""; 0]);
@@ -280,7 +283,7 @@ fn any_node_renews_on_request_despite_a_backoff() {
 fn crash_loop_orders_no_duplicate_whenever_the_disk_fills() {
     for step in 0..=11 {
         let mut cluster = with_quirks(1, &[]);
-        cluster.want(NAME, Method::Http01);
+        cluster.want(NAME, ChallengeType::Http01);
         for _ in 0..step {
             cluster.run_until_request(MINUTE, |_| true);
         }
@@ -302,7 +305,7 @@ fn full_disk_does_not_let_a_certificate_expire() {
     for (nodes, age) in [(2, 72 * HOUR), (1, 120 * HOUR)] {
         let mut cluster = with_quirks(nodes, &[]);
         cluster.ca.policy.lifetime = 6 * DAY;
-        cluster.want(NAME, Method::Http01);
+        cluster.want(NAME, ChallengeType::Http01);
         cluster.run(MINUTE);
         cluster.set_disk_full(0, true);
         cluster.run(age - HOUR);

@@ -1,7 +1,7 @@
 //! The shell's state directory on the simulated disk.
 
 use pico_core::Seed;
-use pico_core::internal::records::{Kind, NEVER, Record};
+use pico_core::internal::records::{Kind, NEVER_EXPIRES, Record};
 use pico_core::node::RecordBatch;
 use pico_sim::case::DiskFault;
 use pico_sim::disk::Disk;
@@ -17,8 +17,13 @@ fn durable_records_survive_any_sequence_of_faults_crashes_and_power_losses() {
         let (mut durable, mut has_failed) = (Vec::new(), false);
         for version in 0..20 {
             let value = Some(vec![1; rng.piece(1_500)].into());
-            let record =
-                Record { kind: Kind::REVOCATION, key: [0].into(), version, expires: NEVER, value };
+            let record = Record {
+                kind: Kind::REVOCATION,
+                key: [0].into(),
+                version,
+                expires: NEVER_EXPIRES,
+                value,
+            };
             records.push(record.clone());
             disk.set_fault(*rng.pick(&[
                 None,

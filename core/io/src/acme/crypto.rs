@@ -47,7 +47,7 @@ impl Crypto for AwsLc {
         Ok(params.serialize_request(&key).map_err(failed)?.der().to_vec())
     }
 
-    fn inspect(&self, chain: &str, key: &[u8]) -> Result<Leaf, String> {
+    fn parse_leaf(&self, chain: &str, key: &[u8]) -> Result<Leaf, String> {
         // Loading the chain as for TLS ensures that an accepted certificate can also be served.
         let certificate = ManagedCertificate::new(chain, key)?;
         let (not_before, not_after) = certificate.summary.validity;
@@ -85,7 +85,7 @@ mod tests {
             (date_time_ymd(2030, 1, 1), date_time_ymd(2030, 1, 2));
         let chain = params.signed_by(&KeyPair::try_from(&*key).unwrap(), &issuer).unwrap().pem();
 
-        let leaf = AwsLc.inspect(&chain, &key).unwrap();
+        let leaf = AwsLc.parse_leaf(&chain, &key).unwrap();
         assert_eq!(leaf.names, ["*.example.com"]);
         assert_eq!(
             [leaf.not_before, leaf.not_after].map(UnixTime::as_unix),
@@ -95,7 +95,7 @@ mod tests {
             (leaf.authority_key_id, leaf.serial),
             (Some(vec![1, 2, 3]), vec![0, 0x87, 0x65])
         );
-        assert!(AwsLc.inspect(&chain, &AwsLc.generate_key().unwrap()).is_err());
-        assert!(AwsLc.inspect("<html>", &key).is_err());
+        assert!(AwsLc.parse_leaf(&chain, &AwsLc.generate_key().unwrap()).is_err());
+        assert!(AwsLc.parse_leaf("<html>", &key).is_err());
     }
 }

@@ -121,7 +121,7 @@ fn line(revocation: &Revocation) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pico_core::internal::records::NEVER;
+    use pico_core::internal::records::NEVER_EXPIRES;
 
     #[test]
     fn additions_are_appended_and_removals_rewrite_the_file() {
@@ -130,7 +130,7 @@ mod tests {
             kind: Kind::REVOCATION,
             key: key(name).as_bytes().into(),
             version: 1,
-            expires: NEVER,
+            expires: NEVER_EXPIRES,
             value: live.then(|| [].into()),
         };
         let path = std::env::temp_dir().join(format!("pico-revocations-{}", std::process::id()));

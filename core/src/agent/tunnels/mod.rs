@@ -25,7 +25,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
-use crate::cluster::history::Introduction;
+use crate::cluster::history::AgentReport;
 use crate::interface::event::Event;
 use crate::interface::host::Transport;
 use crate::interface::log_event::{DisconnectReason, LogEvent};
@@ -275,7 +275,7 @@ impl Tunnels {
             more.push(ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
         if let instance @ Some(_) = self.instance {
-            Introduction { instance, outage: outage.report(io.now()) }.write(&mut more);
+            AgentReport { instance, outage: outage.report(io.now()) }.write(&mut more);
         }
         self.uplinks.start_handshake(io, conn, endpoint.as_str(), *tcp, more);
         if self.dials.granted() {

@@ -13,7 +13,7 @@ impl CurrentOutage {
     /// Records the loss of the listener's last tunnel, or a failed attempt to replace it.
     pub(super) fn record(&mut self, now: Instant, why: DisconnectReason) {
         let (_, outage) = &mut **self.0.get_or_insert_with(|| Box::new((now, Outage::default())));
-        outage.add(Cause::of_attempt(why), 1);
+        outage.add(Cause::from_attempt_error(why), 1);
     }
 
     pub(super) fn end(&mut self) {

@@ -3,8 +3,8 @@
 
 use super::dates::HOUR;
 use super::failure::Failure;
-use super::local::Local;
 use super::message::Event;
+use super::node_state::NodeState;
 use super::store::{Account, Change, Key};
 use crate::basics::prelude::*;
 
@@ -14,16 +14,16 @@ const PERIOD: u64 = 3 * HOUR;
 
 /// The choice of an account during one attempt.
 #[derive(Default)]
-pub(super) struct AccountChoice {
+pub(super) struct AccountSelector {
     /// The accounts that the CA has refused. They are retired only after another account has
     /// worked, because a faulty CA may refuse all accounts for a while.
     refused: Vec<Account>,
 }
 
-impl AccountChoice {
+impl AccountSelector {
     /// Returns the oldest registered account, to which CAA records may refer, or else the oldest
     /// key, or else a new key.
-    pub(super) fn choose(&self, local: &mut Local) -> Result<Account, Failure> {
+    pub(super) fn choose(&self, local: &mut NodeState) -> Result<Account, Failure> {
         let is_refused = |account: &Account| self.refused.iter().any(|it| it.key == account.key);
         let usable = local.store.accounts().filter(|it| !it.deactivated && !is_refused(it));
         if let Some(account) = usable.min_by_key(|it| (it.url.is_none(), it.created)) {
@@ -48,13 +48,13 @@ impl AccountChoice {
         Ok(account)
     }
 
-    pub(super) fn refuse(&mut self, account: &Account) {
+    pub(super) fn mark_refused(&mut self, account: &Account) {
         self.refused.push(account.clone());
     }
 
     /// Stores the account in use once it is registered, and retires the refused accounts once it
     /// has an order.
-    pub(super) fn save(&mut self, local: &mut Local, account: &Account, has_order: bool) {
+    pub(super) fn save(&mut self, local: &mut NodeState, account: &Account, has_order: bool) {
         let Some(url) = &account.url else { return };
         if !local.store.accounts().any(|stored| stored == account) {
             local.write(&Change::Account(account));

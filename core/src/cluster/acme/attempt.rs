@@ -3,11 +3,11 @@
 
 use super::dates::MINUTE;
 use super::failure::{Cause, Failure};
-use super::local::Local;
 use super::message::RenewalState;
-use super::options::Wanted;
+use super::node_state::NodeState;
+use super::options::CertificateSpec;
 use super::schedule::{PAUSE_MAX, RETRY_AFTER_MAX, SUSPENSION_MAX};
-use super::store::{Attempts, Budget, Change, RenewalRequest};
+use super::store::{Attempts, Change, OrderBudget, RenewalRequest};
 use crate::basics::prelude::*;
 
 /// The first suspension of an order, in seconds. Each further one is twice as long.
@@ -16,7 +16,7 @@ const SUSPENSION_MIN: u64 = 5;
 const DEFERRALS_MAX: u32 = 5;
 
 /// Ends all waiting times if the operator has requested this attempt.
-pub(super) fn start(local: &mut Local, name: &str) {
+pub(super) fn start(local: &mut NodeState, name: &str) {
     if local.store.renewal_state(name) != Some(RenewalState::Requested) {
         return;
     }
@@ -24,12 +24,12 @@ pub(super) fn start(local: &mut Local, name: &str) {
     attempts.other_error = None;
     skip_backoff(&mut attempts);
     local.write(&Change::Attempts(name, &attempts));
-    local.write(&Change::Budget(Budget { retry_after: 0, ..local.schedule().budget() }));
+    local.write(&Change::OrderBudget(OrderBudget { retry_after: 0, ..local.schedule().budget() }));
     update_request(local, name, RenewalState::Ordering);
 }
 
 /// Leaves the open order for later, so that other names get their turn.
-pub(super) fn suspend(local: &mut Local, name: &str, retry_after: u64) {
+pub(super) fn suspend(local: &mut NodeState, name: &str, retry_after: u64) {
     let mut attempts = local.store.edit_attempts(name);
     let backoff = SUSPENSION_MIN << attempts.suspensions.min(8);
     attempts.resume_at = local.unix_time() + backoff.max(retry_after).min(SUSPENSION_MAX);
@@ -38,7 +38,7 @@ pub(super) fn suspend(local: &mut Local, name: &str, retry_after: u64) {
 }
 
 /// Makes the other names wait if a failure may concern them too.
-pub(super) fn pause_others(local: &mut Local, failure: &Failure) {
+pub(super) fn pause_others(local: &mut NodeState, failure: &Failure) {
     let Some(retry_after) = failure.retry_after else { return };
     let mut budget = local.schedule().budget();
     if failure.cause == Cause::Overloaded {
@@ -49,11 +49,11 @@ pub(super) fn pause_others(local: &mut Local, failure: &Failure) {
     } else {
         return;
     }
-    local.write(&Change::Budget(budget));
+    local.write(&Change::OrderBudget(budget));
 }
 
 /// Records a failed attempt.
-pub(super) fn fail(local: &mut Local, wanted: &Wanted, failure: &Failure) {
+pub(super) fn fail(local: &mut NodeState, wanted: &CertificateSpec, failure: &Failure) {
     let (name, now, retry_after) =
         (&wanted.name, local.unix_time(), failure.retry_after.unwrap_or(0));
     let mut attempts = local.store.edit_attempts(name);
@@ -93,7 +93,7 @@ const fn skip_backoff(attempts: &mut Attempts) {
     (attempts.rejected_at, attempts.retry_after, attempts.resume_at) = (0, 0, 0);
 }
 
-fn update_request(local: &mut Local, name: &str, state: RenewalState) {
+fn update_request(local: &mut NodeState, name: &str, state: RenewalState) {
     if let Some(request) = local.store.request(name).cloned() {
         local.write(&Change::Request(name, &RenewalRequest { state, ..request }));
     }

@@ -13,34 +13,34 @@ const SHARED_DELAY_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Default)]
 pub(super) struct Backoffs {
-    node: Streak,
-    names: SortedMap<String, Streak>,
+    node: FailureStreak,
+    names: SortedMap<String, FailureStreak>,
 }
 
 /// Consecutive failures, and the end of the resulting wait.
 #[derive(Default)]
-struct Streak {
+struct FailureStreak {
     failures: u32,
-    until: Option<Instant>,
+    retry_at: Option<Instant>,
 }
 
 impl Backoffs {
     /// Records a failure that would have happened for any name.
-    pub(super) fn fail_node(&mut self, now: Instant) {
-        self.node.until = Some(now + self.node.extend());
+    pub(super) fn record_node_failure(&mut self, now: Instant) {
+        self.node.retry_at = Some(now + self.node.record_failure());
     }
 
     /// Records the failure of an attempt that took `elapsed`. The other names get at least as much
     /// time before the next attempt.
-    pub(super) fn fail_name(&mut self, now: Instant, name: &str, elapsed: Duration) {
-        self.node.until = Some(now + self.node.extend().min(SHARED_DELAY_MAX));
+    pub(super) fn record_name_failure(&mut self, now: Instant, name: &str, elapsed: Duration) {
+        self.node.retry_at = Some(now + self.node.record_failure().min(SHARED_DELAY_MAX));
         let streak = self.names.entry(name.into()).or_default();
-        streak.until = Some(now + streak.extend() + elapsed);
+        streak.retry_at = Some(now + streak.record_failure() + elapsed);
     }
 
     /// Ends the backoff of the node and of one name.
     pub(super) fn reset(&mut self, name: &str) {
-        self.node = Streak::default();
+        self.node = FailureStreak::default();
         self.names.remove(name);
     }
 
@@ -49,19 +49,19 @@ impl Backoffs {
     }
 
     /// Returns the end of the wait for all names.
-    pub(super) fn node_until(&self) -> Instant {
-        self.node.until.unwrap_or(Instant::ZERO)
+    pub(super) fn node_retry_at(&self) -> Instant {
+        self.node.retry_at.unwrap_or(Instant::ZERO)
     }
 
     /// Returns the end of the additional wait for one name.
-    pub(super) fn name_until(&self, name: &str) -> Instant {
-        self.names.get(name).and_then(|streak| streak.until).unwrap_or(Instant::ZERO)
+    pub(super) fn name_retry_at(&self, name: &str) -> Instant {
+        self.names.get(name).and_then(|streak| streak.retry_at).unwrap_or(Instant::ZERO)
     }
 }
 
-impl Streak {
+impl FailureStreak {
     /// Counts a failure, and returns the delay after it.
-    fn extend(&mut self) -> Duration {
+    fn record_failure(&mut self) -> Duration {
         let delay = BACKOFF.delay(self.failures);
         self.failures = self.failures.saturating_add(1);
         delay

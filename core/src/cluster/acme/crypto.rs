@@ -25,7 +25,7 @@ pub trait Crypto {
     fn csr(&mut self, key: &[u8], names: &[String]) -> Result<Vec<u8>, String>;
 
     /// Parses the first certificate of a PEM chain. Fails if it does not belong to `key`.
-    fn inspect(&self, chain: &str, key: &[u8]) -> Result<Leaf, String>;
+    fn parse_leaf(&self, chain: &str, key: &[u8]) -> Result<Leaf, String>;
 }
 
 /// The facts about a certificate that renewal depends on.

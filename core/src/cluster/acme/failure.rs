@@ -55,8 +55,8 @@ impl Failure {
     }
 
     /// Classifies an error response. `is_for_name` is whether the request concerned one name.
-    pub(super) fn of(response: &Response, is_for_name: bool, now: u64) -> Self {
-        let problem = Problem::of(response);
+    pub(super) fn from_response(response: &Response, is_for_name: bool, now: u64) -> Self {
+        let problem = Problem::from_response(response);
         let retry_after = response.retry_after(now);
         let is_limited = response.status == 429 || problem.kind() == "rateLimited";
         let cause = match response.status {

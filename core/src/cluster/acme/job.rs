@@ -6,7 +6,7 @@ use super::failure::{Cause, Failure};
 use super::http::{Request, Response};
 use super::message::Challenge;
 use super::objects::{self, Directory, RenewalInfo};
-use super::options::Wanted;
+use super::options::CertificateSpec;
 use super::order::Order;
 use super::schedule::{CHECK_INTERVAL_MAX, SKEW_MAX};
 use super::session::{Context, Session};
@@ -20,7 +20,7 @@ const CHECK_INTERVAL: u64 = 6 * HOUR;
 pub(super) enum Job {
     /// Fetching the directory before an order.
     Prepare {
-        wanted: Wanted,
+        spec: CertificateSpec,
         account: Box<Account>,
         open: Option<OpenOrder>,
         replaces: Option<String>,
@@ -29,22 +29,22 @@ pub(super) enum Job {
     Order(Box<Order>),
     /// Fetching the directory before a check of the certificate with this ARI identifier.
     PrepareCheck(String),
-    Check,
+    CheckRenewalInfo,
 }
 
 /// What a job needs next.
-pub(super) enum Next {
+pub(super) enum NextStep {
     /// Send the request, then call [`Job::receive`].
     Send(Request),
     /// Like `Send`, for a request that counts against the CA's limits. The records must be on disk
     /// first, or every restart would repeat the request.
-    Spend(Request),
+    SendRateLimited(Request),
     /// Resume the order after at least `retry_after` seconds, and report any `failure` until then.
     Suspend { retry_after: u64, failure: Option<Failure> },
-    /// Wait, then call [`Job::proceed`].
+    /// Wait, then call [`Job::advance`].
     Sleep(Duration),
-    /// Make the challenge available to the CA, then call [`Job::proceed`].
-    Publish(Challenge),
+    /// Make the challenge available to the CA, then call [`Job::advance`].
+    PublishChallenge(Challenge),
     /// The order is complete. The chain has not been checked.
     Issued { chain: String, key: Key },
     /// The check is complete, and should be repeated after `interval` seconds.
@@ -53,15 +53,15 @@ pub(super) enum Next {
 
 impl Job {
     /// Starts the job, or continues it after a wait.
-    pub(super) fn proceed(&mut self, cx: &mut Context<'_>) -> Result<Next, Failure> {
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) -> Result<NextStep, Failure> {
         if let Self::Order(order) = self {
-            return order.proceed(cx);
+            return order.advance(cx);
         }
-        Ok(Next::Send(Request::get(&cx.options.directory)))
+        Ok(NextStep::Send(Request::get(&cx.options.directory)))
     }
 
     /// Handles a request that got no response.
-    pub(super) fn retry(&mut self, failure: Failure) -> Result<Next, Failure> {
+    pub(super) fn retry(&mut self, failure: Failure) -> Result<NextStep, Failure> {
         if let Self::Order(order) = self { order.retry(failure) } else { Err(failure) }
     }
 
@@ -69,32 +69,32 @@ impl Job {
         &mut self,
         cx: &mut Context<'_>,
         response: &Response,
-    ) -> Result<Next, Failure> {
+    ) -> Result<NextStep, Failure> {
         match self {
-            Self::Prepare { wanted, account, open, replaces, suspensions } => {
+            Self::Prepare { spec, account, open, replaces, suspensions } => {
                 let session = Session::new(read_directory(cx, response)?, (**account).clone());
                 let order =
-                    Order::new(wanted.clone(), session, open.take(), replaces.take(), *suspensions);
+                    Order::new(spec.clone(), session, open.take(), replaces.take(), *suspensions);
                 *self = Self::Order(Box::new(order));
-                self.proceed(cx)
+                self.advance(cx)
             }
             Self::Order(order) => order.receive(cx, response),
             Self::PrepareCheck(id) => {
                 let Some(base) = read_directory(cx, response)?.renewal_info else {
-                    return Ok(Next::Checked { window: None, interval: CHECK_INTERVAL_MAX });
+                    return Ok(NextStep::Checked { window: None, interval: CHECK_INTERVAL_MAX });
                 };
                 let url = format!("{}/{id}", base.as_str().trim_end_matches('/'));
-                *self = Self::Check;
-                Ok(Next::Send(Request::get(url)))
+                *self = Self::CheckRenewalInfo;
+                Ok(NextStep::Send(Request::get(url)))
             }
-            Self::Check => read_renewal_info(cx, response),
+            Self::CheckRenewalInfo => read_renewal_info(cx, response),
         }
     }
 }
 
 fn read_directory(cx: &Context<'_>, response: &Response) -> Result<Directory, Failure> {
     if !response.is_success() {
-        let mut failure = Failure::of(response, false, cx.now);
+        let mut failure = Failure::from_response(response, false, cx.now);
         if failure.cause == Cause::Rejected {
             failure.cause = Cause::Temporary;
         }
@@ -114,9 +114,12 @@ fn read_directory(cx: &Context<'_>, response: &Response) -> Result<Directory, Fa
 }
 
 /// Reads the response to a check. Errors count as rejections, so that they do not delay orders.
-fn read_renewal_info(cx: &Context<'_>, response: &Response) -> Result<Next, Failure> {
+fn read_renewal_info(cx: &Context<'_>, response: &Response) -> Result<NextStep, Failure> {
     if !response.is_success() {
-        return Err(Failure { cause: Cause::Rejected, ..Failure::of(response, true, cx.now) });
+        return Err(Failure {
+            cause: Cause::Rejected,
+            ..Failure::from_response(response, true, cx.now)
+        });
     }
     let info = objects::parse::<RenewalInfo>(response, "renewal window").ok();
     let window = info.and_then(|info| info.window());
@@ -124,5 +127,5 @@ fn read_renewal_info(cx: &Context<'_>, response: &Response) -> Result<Next, Fail
         return Err(Failure::rejected("the CA sent an invalid renewal window"));
     }
     let interval = response.retry_after(cx.now).unwrap_or(CHECK_INTERVAL);
-    Ok(Next::Checked { window, interval: interval.clamp(MINUTE, CHECK_INTERVAL_MAX) })
+    Ok(NextStep::Checked { window, interval: interval.clamp(MINUTE, CHECK_INTERVAL_MAX) })
 }

@@ -40,7 +40,7 @@ pub(super) fn sign(
 }
 
 /// Returns the external account binding for the account key (RFC 8555, section 7.3.4).
-pub(super) fn bind(
+pub(super) fn external_account_binding(
     crypto: &dyn Crypto,
     key: &[u8],
     account: &ExternalAccount,

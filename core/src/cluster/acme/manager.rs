@@ -2,10 +2,10 @@
 
 use super::backoffs::Backoffs;
 use super::crypto::Crypto;
-use super::local::Local;
 use super::message::{Action, Challenge, Counters, Event, Input, RenewalState, Status};
-use super::options::{Options, Wanted};
-use super::parked::Parked;
+use super::node_state::NodeState;
+use super::options::{CertificateSpec, Options};
+use super::parked::ParkedTask;
 use super::store::{Certificate, Change, RenewalRequest};
 use super::task::{Outcome, Task};
 use crate::basics::machine::Machine;
@@ -24,14 +24,14 @@ const TURN_MEMORY: Duration = Duration::from_hours(24);
 /// Obtains and renews certificates together with the managers of the other nodes. It runs one
 /// order or check at a time, besides one order that waits for a slow DNS command.
 pub struct Manager {
-    local: Local,
-    wanted: SortedMap<String, Wanted>,
+    state: NodeState,
+    specs: SortedMap<String, CertificateSpec>,
     has_members: bool,
     has_records: bool,
     /// The end of the wait for other nodes after a failed join.
     postponed_until: Instant,
     task: Option<Task>,
-    parked: Option<Parked>,
+    parked: Option<ParkedTask>,
     /// The most urgent due work, and since when no node has taken it.
     waiting: Option<(Work, Instant)>,
     /// When any node last worked on an order for each tenant, or for a name without a tenant.
@@ -44,16 +44,16 @@ pub struct Manager {
 
 #[derive(Clone, PartialEq, Eq)]
 enum Work {
-    Order(Wanted),
-    Check(Wanted),
+    Order(CertificateSpec),
+    Check(CertificateSpec),
 }
 
 impl Manager {
     /// Creates a manager without records.
     pub fn new(options: Options, crypto: Box<dyn Crypto + Send + Sync>, seed: &Seed) -> Self {
         Self {
-            local: Local::new(options, crypto, seed.fork("acme").into_rng()),
-            wanted: SortedMap::new(),
+            state: NodeState::new(options, crypto, seed.fork("acme").into_rng()),
+            specs: SortedMap::new(),
             has_members: false,
             has_records: false,
             postponed_until: Instant::ZERO,
@@ -70,31 +70,33 @@ impl Manager {
 
     /// Returns the certificates of the wanted names, including expired ones.
     pub fn certificates(&self) -> impl Iterator<Item = &Certificate> {
-        self.wanted.keys().filter_map(|name| self.local.store.served(name, self.local.unix_time()))
+        self.specs
+            .keys()
+            .filter_map(|name| self.state.store.served_certificate(name, self.state.unix_time()))
     }
 
     /// Returns the state of each wanted name.
     pub fn status(&self) -> Vec<Status> {
-        let peers = self.local.peers();
-        let status = |(name, wanted): (&String, &Wanted)| {
-            let attempts = self.local.store.attempts(name);
-            let ordering = peers.ordering().find(|(_, claim)| claim.name == *name);
+        let peers = self.state.peers();
+        let status = |(name, wanted): (&String, &CertificateSpec)| {
+            let attempts = self.state.store.attempts(name);
+            let ordering = peers.ordering_nodes().find(|(_, claim)| claim.name == *name);
             Status {
                 name: name.clone(),
-                method: self.local.store.method(wanted),
+                method: self.state.store.method(wanted),
                 validity: self
-                    .local
+                    .state
                     .store
-                    .served(name, self.local.unix_time())
+                    .served_certificate(name, self.state.unix_time())
                     .map(|it| (it.not_before, it.not_after)),
                 next_attempt: ordering.is_none().then(|| self.next_attempt(name)),
                 ordering_node: ordering.map(|(node, _)| node.into()),
                 failures: attempts.map_or(0, |attempts| attempts.failures),
                 last_error: attempts.and_then(|attempts| attempts.error.clone()),
-                renewal: self.local.store.renewal_state(name),
+                renewal: self.state.store.renewal_state(name),
             }
         };
-        self.wanted.iter().map(status).collect()
+        self.specs.iter().map(status).collect()
     }
 
     /// Returns the results of this node's orders.
@@ -103,73 +105,74 @@ impl Manager {
     }
 
     fn next_attempt(&self, name: &str) -> UnixTime {
-        let earliest = self.earliest_start().max(self.backoffs.name_until(name));
-        let earliest = self.local.unix_time_at(earliest.max(self.local.clock.now()));
-        let due = self.wanted.get(name).map_or(0, |wanted| self.local.schedule().order_at(wanted));
+        let earliest = self.earliest_start().max(self.backoffs.name_retry_at(name));
+        let earliest = self.state.unix_time_at(earliest.max(self.state.clock.now()));
+        let due = self.specs.get(name).map_or(0, |wanted| self.state.schedule().order_at(wanted));
         UnixTime::from_unix(due.max(earliest))
     }
 
     fn earliest_start(&self) -> Instant {
-        self.backoffs.node_until().max(self.postponed_until)
+        self.backoffs.node_retry_at().max(self.postponed_until)
     }
 
     fn request_renewal(&mut self, name: &str) {
-        if !self.wanted.contains_key(name) {
+        if !self.specs.contains_key(name) {
             return;
         }
         self.backoffs.reset(name);
         self.postponed_until = Instant::ZERO;
         let (serial, node) =
-            (self.local.store.serial(name).into(), self.local.options.node.clone());
+            (self.state.store.serial(name).into(), self.state.options.node.clone());
         let request = RenewalRequest { serial, node, state: RenewalState::Requested };
-        self.local.write(&Change::Request(name, &request));
+        self.state.write(&Change::Request(name, &request));
     }
 
     /// Does everything that the current state allows, and sets the deadline.
     fn advance(&mut self) {
-        let now = self.local.clock.now();
+        let now = self.state.clock.now();
         let wake = loop {
             self.answer_challenges();
             if let Some(task) = &self.task {
                 let park_at = task.park_at().filter(|_| self.parked.is_none());
-                if task.is_due(&self.local) {
+                if task.is_due(&self.state) {
                     self.with_task(Task::end_wait);
                 } else if park_at.is_some_and(|at| at <= now) {
-                    self.parked = self.task.take().map(|task| Parked::new(&mut self.local, task));
+                    self.parked =
+                        self.task.take().map(|task| ParkedTask::new(&mut self.state, task));
                 } else {
                     break Some(park_at.unwrap_or(task.deadline()));
                 }
             } else if let Some(parked) = self.parked.take_if(|it| it.deadline() <= now) {
-                match parked.resume(&mut self.local) {
-                    (task, Some(outcome)) => self.conclude(&task, outcome),
+                match parked.resume(&mut self.state) {
+                    (task, Some(outcome)) => self.finish_task(&task, outcome),
                     (task, None) => self.task = Some(task),
                 }
             } else if let Err(wake) = self.start_task() {
-                break wake.into_iter().chain(self.parked.as_ref().map(Parked::deadline)).min();
+                break wake.into_iter().chain(self.parked.as_ref().map(ParkedTask::deadline)).min();
             }
         };
-        for (_, claim) in self.local.peers().ordering() {
-            if let Some(wanted) = self.wanted.get(&claim.name) {
+        for (_, claim) in self.state.peers().ordering_nodes() {
+            if let Some(wanted) = self.specs.get(&claim.name) {
                 self.last_orders.insert(wanted.tenant.clone(), now);
             }
         }
-        self.deadline = wake.into_iter().chain(self.local.peers().next_expiry()).min();
+        self.deadline = wake.into_iter().chain(self.state.peers().next_expiry()).min();
     }
 
     /// Passes the cluster's challenges to the host, and then acknowledges their claims.
     fn answer_challenges(&mut self) {
-        let challenges = self.local.peers().challenges();
+        let challenges = self.state.peers().challenges();
         if challenges != self.challenges {
             self.challenges.clone_from(&challenges);
-            self.local.actions.push_back(Action::Challenges(challenges));
+            self.state.actions.push_back(Action::Challenges(challenges));
         }
-        if let Some(ids) = self.local.peers().to_acknowledge().filter(|_| self.is_ready()) {
-            self.local.write(&Change::Acknowledge(&ids));
+        if let Some(ids) = self.state.peers().to_acknowledge().filter(|_| self.is_ready()) {
+            self.state.write(&Change::Acknowledge(&ids));
         }
     }
 
     const fn is_ready(&self) -> bool {
-        self.has_members && self.local.has_unix_time()
+        self.has_members && self.state.has_unix_time()
     }
 
     /// Starts the most urgent work if it is this node's turn. Otherwise returns when to try again.
@@ -178,42 +181,44 @@ impl Manager {
         if !self.is_ready() {
             return Err(None);
         }
-        let me = self.local.options.node.as_str();
-        if self.parked.is_none() && self.local.peers().ordering().any(|(node, _)| node == me) {
+        let me = self.state.options.node.as_str();
+        if self.parked.is_none() && self.state.peers().ordering_nodes().any(|(node, _)| node == me)
+        {
             // The claim is from before a restart.
-            self.local.write(&Change::Claim(None));
+            self.state.write(&Change::OrderClaim(None));
             return Ok(());
         }
-        if self.local.peers().ordering().any(|(node, _)| node != me) {
+        if self.state.peers().ordering_nodes().any(|(node, _)| node != me) {
             return Err(None);
         }
         let work = self.due_work()?;
-        let now = self.local.clock.now();
+        let now = self.state.clock.now();
         let since = waiting.filter(|(old, _)| *old == work).map_or(now, |(_, since)| since);
         let (Work::Order(wanted) | Work::Check(wanted)) = &work;
         // The claim of a parked order keeps the other nodes from taking the work.
-        let delay = self.parked.is_none().then(|| self.local.peers().delay(&wanted.name));
+        let delay = self.parked.is_none().then(|| self.state.peers().rank_delay(&wanted.name));
         let start = self.earliest_start().max(since + delay.unwrap_or_default());
         if now < start {
             self.waiting = Some((work, since));
             return Err(Some(start));
         }
         self.task = match work {
-            Work::Order(wanted) => Some(Task::order(&mut self.local, wanted)),
-            Work::Check(wanted) => Some(Task::check(&self.local, wanted).ok_or(None)?),
+            Work::Order(wanted) => Some(Task::new_order(&mut self.state, wanted)),
+            Work::Check(wanted) => Some(Task::new_renewal_check(&self.state, wanted).ok_or(None)?),
         };
         Ok(())
     }
 
     /// Returns the most urgent work that is due, or else when the next work will be due.
     fn due_work(&self) -> Result<Work, Option<Instant>> {
-        let schedule = self.local.schedule();
-        let is_blocked =
-            |it: &Wanted| self.parked.as_ref().is_some_and(|parked| parked.blocks(&self.local, it));
-        let names = self.wanted.values().filter(|it| !is_blocked(it));
+        let schedule = self.state.schedule();
+        let is_blocked = |it: &CertificateSpec| {
+            self.parked.as_ref().is_some_and(|parked| parked.blocks(&self.state, it))
+        };
+        let names = self.specs.values().filter(|it| !is_blocked(it));
         let orders = names.clone().filter(|it| {
             schedule.order_at(it) <= schedule.now
-                && self.backoffs.name_until(&it.name) <= self.local.clock.now()
+                && self.backoffs.name_retry_at(&it.name) <= self.state.clock.now()
         });
         let order = orders
             .min_by_key(|it| schedule.priority(it, self.last_orders.get(&it.tenant).copied()));
@@ -225,23 +230,23 @@ impl Manager {
         if let Some(work) = check.or_else(|| order.cloned().map(Work::Order)) {
             return Ok(work);
         }
-        let due_at = |wanted: &Wanted| {
-            let order = self.local.instant_of(schedule.order_at(wanted));
-            let order = order.max(self.backoffs.name_until(&wanted.name));
-            schedule.check_at(&wanted.name).map_or(order, |at| order.min(self.local.instant_of(at)))
+        let due_at = |wanted: &CertificateSpec| {
+            let order = self.state.instant_of(schedule.order_at(wanted));
+            let order = order.max(self.backoffs.name_retry_at(&wanted.name));
+            schedule.check_at(&wanted.name).map_or(order, |at| order.min(self.state.instant_of(at)))
         };
         Err(names.map(due_at).min())
     }
 
-    fn conclude(&mut self, task: &Task, outcome: Outcome) {
-        let (name, now) = (String::from(task.name()), self.local.clock.now());
+    fn finish_task(&mut self, task: &Task, outcome: Outcome) {
+        let (name, now) = (String::from(task.name()), self.state.clock.now());
         if let Outcome::OrderFailed(failure) | Outcome::CheckFailed(failure) = &outcome
             && failure.is_local()
         {
             if task.has_reached_ca() {
-                self.backoffs.fail_name(now, &name, now - task.started());
+                self.backoffs.record_name_failure(now, &name, now - task.started());
             } else {
-                self.backoffs.fail_node(now);
+                self.backoffs.record_node_failure(now);
             }
         } else if !matches!(outcome, Outcome::Yielded) {
             self.backoffs.reset(&name);
@@ -251,20 +256,20 @@ impl Manager {
             Outcome::OrderFailed(failure) => {
                 self.counters.failed += 1;
                 let retry_at = self.next_attempt(&name);
-                self.local.log(Event::OrderFailed { name, error: failure.text, retry_at });
+                self.state.log(Event::OrderFailed { name, error: failure.text, retry_at });
             }
             Outcome::CheckFailed(failure) => {
-                self.local.log(Event::RenewalInfoFailed { name, error: failure.text });
+                self.state.log(Event::RenewalInfoFailed { name, error: failure.text });
             }
             Outcome::Checked | Outcome::Yielded | Outcome::Suspended => {}
         }
     }
 
-    fn with_task(&mut self, step: impl FnOnce(&mut Task, &mut Local) -> Option<Outcome>) {
-        if let Some(outcome) = self.task.as_mut().and_then(|task| step(task, &mut self.local))
+    fn with_task(&mut self, step: impl FnOnce(&mut Task, &mut NodeState) -> Option<Outcome>) {
+        if let Some(outcome) = self.task.as_mut().and_then(|task| step(task, &mut self.state))
             && let Some(task) = self.task.take()
         {
-            self.conclude(&task, outcome);
+            self.finish_task(&task, outcome);
         }
     }
 }
@@ -274,63 +279,63 @@ impl Machine for Manager {
     type Action = Action;
 
     fn handle(&mut self, now: Instant, input: Input) {
-        self.local.clock.advance(now);
+        self.state.clock.advance(now);
         match input {
             Input::UnixTime(unix_time) => {
-                if !self.local.set_unix_time(unix_time) {
+                if !self.state.set_unix_time(unix_time) {
                     return;
                 }
             }
             Input::Wanted(wanted) => {
-                self.wanted = wanted.into_iter().map(|it| (it.name.clone(), it)).collect();
+                self.specs = wanted.into_iter().map(|it| (it.name.clone(), it)).collect();
                 self.last_orders.retain(|_, at| *at + TURN_MEMORY > now);
-                self.backoffs.retain(|name| self.wanted.contains_key(name));
-                self.local.certificates_changed();
+                self.backoffs.retain(|name| self.specs.contains_key(name));
+                self.state.certificates_changed();
             }
             Input::Members(members) => {
-                self.local.others = members.into_iter().collect();
-                self.local.others.remove(&self.local.options.node);
+                self.state.live_peers = members.into_iter().collect();
+                self.state.live_peers.remove(&self.state.options.node);
                 self.has_members = true;
-                if !self.local.others.is_empty() {
+                if !self.state.live_peers.is_empty() {
                     self.postponed_until = Instant::ZERO;
                 }
             }
             Input::JoinFailed if self.has_records => {}
             Input::JoinFailed => {
-                self.postponed_until = self.local.clock.now() + JOIN_WAIT;
-                let until = UnixTime::from_unix(self.local.unix_time_at(self.postponed_until));
-                self.local.log(Event::Postponed { until });
+                self.postponed_until = self.state.clock.now() + JOIN_WAIT;
+                let until = UnixTime::from_unix(self.state.unix_time_at(self.postponed_until));
+                self.state.log(Event::Postponed { until });
             }
             Input::Renew(name) => self.request_renewal(&name),
             Input::Record { key, value } => {
                 self.has_records = true;
-                self.local.receive(key, value);
+                self.state.receive(key, value);
             }
             Input::Response { id, result } => {
                 self.with_task(|task, local| task.response(local, id, result));
             }
             Input::Flushed { id, success } => {
-                self.with_task(|task, local| task.flushed(local, id, success));
+                self.with_task(|task, local| task.on_flushed(local, id, success));
             }
             Input::CommandDone { id, result } => {
                 if let Some(parked) = &mut self.parked {
-                    parked.command_done(id, &result);
+                    parked.on_command_done(id, &result);
                 }
-                self.with_task(|task, local| task.command_done(local, id, result));
+                self.with_task(|task, local| task.on_command_done(local, id, result));
             }
         }
         self.advance();
     }
 
     fn tick(&mut self, now: Instant) {
-        let now = self.local.clock.advance(now);
+        let now = self.state.clock.advance(now);
         if self.deadline.is_some_and(|deadline| deadline <= now) {
             self.advance();
         }
     }
 
     fn poll(&mut self) -> Option<Action> {
-        self.local.actions.pop_front()
+        self.state.actions.pop_front()
     }
 
     fn deadline(&self) -> Option<Instant> {
@@ -340,6 +345,6 @@ impl Machine for Manager {
 
 impl fmt::Debug for Manager {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Manager").field("wanted", &self.wanted).finish_non_exhaustive()
+        f.debug_struct("Manager").field("specs", &self.specs).finish_non_exhaustive()
     }
 }

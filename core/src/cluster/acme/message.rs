@@ -1,7 +1,7 @@
 //! The inputs and outputs of the ACME manager.
 
 use super::http::{Request, Response};
-use super::options::{Method, Wanted};
+use super::options::{CertificateSpec, ChallengeType};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ pub enum Input {
     /// The wall-clock time. The manager extrapolates between readings.
     UnixTime(UnixTime),
     /// All names that need a certificate.
-    Wanted(Vec<Wanted>),
+    Wanted(Vec<CertificateSpec>),
     /// The IDs of the live nodes. Nothing is ordered before the first list, so the host sends it
     /// only after it has loaded its stored records and caught up with the cluster.
     Members(Vec<String>),
@@ -169,7 +169,7 @@ pub struct Status {
     /// The name.
     pub name: String,
     /// The challenge type of the current or next order.
-    pub method: Method,
+    pub method: ChallengeType,
     /// The validity period of the certificate in use.
     pub validity: Option<(UnixTime, UnixTime)>,
     /// When the next order is due, or `None` while an order is in progress.

@@ -35,14 +35,14 @@ pub fn certificate_name(text: &str) -> Result<String, String> {
 /// Returns whether a name cannot exist in the public DNS, so that no public CA issues for it.
 pub fn is_private(name: &str) -> bool {
     let name = name.strip_prefix("*.").unwrap_or(name);
-    name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE.contains(&top))
+    name.rsplit_once('.').is_none_or(|(_, top)| PRIVATE_TLDS.contains(&top))
 }
 
 const LABEL_MAX: usize = 63;
 /// A DNS name has up to 253 characters, of which `_acme-challenge.` needs 16.
 const NAME_MAX: usize = 237;
 /// Top-level domains that are reserved, or commonly used in private networks.
-const PRIVATE: [&str; 10] =
+const PRIVATE_TLDS: [&str; 10] =
     ["arpa", "corp", "example", "home", "internal", "invalid", "lan", "local", "localhost", "test"];
 
 #[cfg(test)]

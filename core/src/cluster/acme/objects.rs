@@ -122,7 +122,7 @@ pub(super) struct Problem {
 
 impl Problem {
     /// Returns the problem in an error response, which is empty if the body is not one.
-    pub(super) fn of(response: &Response) -> Self {
+    pub(super) fn from_response(response: &Response) -> Self {
         serde_json::from_slice(&response.body).unwrap_or_default()
     }
 

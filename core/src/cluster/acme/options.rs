@@ -44,7 +44,7 @@ impl fmt::Debug for ExternalAccount {
 
 /// How the cluster proves that it controls a name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Method {
+pub enum ChallengeType {
     /// HTTP-01, answered by every node.
     Http01,
     /// DNS-01, answered by every node.
@@ -53,7 +53,7 @@ pub enum Method {
     Dns01Command,
 }
 
-impl Method {
+impl ChallengeType {
     /// Returns the name of the challenge type in RFC 8555.
     pub const fn as_str(self) -> &'static str {
         match self {
@@ -66,13 +66,13 @@ impl Method {
 /// A name that needs a certificate. Each name gets its own certificate, so adding or losing one
 /// name does not affect the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Wanted {
+pub struct CertificateSpec {
     /// A lowercase name, such as `example.com` or `*.example.com`.
     pub name: String,
     /// The challenge type.
-    pub method: Method,
+    pub method: ChallengeType,
     /// The challenge type to try if `method` fails.
-    pub fallback: Option<Method>,
+    pub fallback: Option<ChallengeType>,
     /// Whether this is one of the server's own names, which are ordered before custom domains.
     pub is_own: bool,
     /// The tenant whose custom domain this is. Tenants take turns.

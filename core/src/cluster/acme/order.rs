@@ -3,11 +3,11 @@
 
 use super::failure::{Cause, Failure};
 use super::http::Response;
-use super::job::Next;
+use super::job::NextStep;
 use super::jws;
 use super::message::Challenge;
 use super::objects::{self, Problem, State, Url};
-use super::options::{Method, Wanted};
+use super::options::{CertificateSpec, ChallengeType};
 use super::session::{Context, Progress, Session};
 use super::store::{Account, Key, OpenOrder};
 use crate::basics::backoff::Backoff;
@@ -35,7 +35,7 @@ const TOKEN_MAX: usize = 256;
 const CHAIN_MAX: usize = 32 << 10;
 
 pub(super) struct Order {
-    wanted: Wanted,
+    spec: CertificateSpec,
     session: Session,
     stage: Stage,
     open: Option<OpenOrder>,
@@ -76,9 +76,9 @@ enum Stage {
 }
 
 impl Order {
-    /// Creates an order, which continues `open` if possible. Start it with [`Self::proceed`].
+    /// Creates an order, which continues `open` if possible. Start it with [`Self::advance`].
     pub(super) fn new(
-        wanted: Wanted,
+        spec: CertificateSpec,
         session: Session,
         open: Option<OpenOrder>,
         replaces: Option<String>,
@@ -87,7 +87,7 @@ impl Order {
         let stage = open.as_ref().map_or(Stage::Create, |open| Stage::Resume(open.url.clone()));
         let replaces = replaces.filter(|_| session.directory().renewal_info.is_some());
         Self {
-            wanted,
+            spec,
             session,
             stage,
             open,
@@ -103,7 +103,7 @@ impl Order {
     }
 
     /// Sends the request of the current stage.
-    pub(super) fn proceed(&mut self, cx: &mut Context<'_>) -> Result<Next, Failure> {
+    pub(super) fn advance(&mut self, cx: &mut Context<'_>) -> Result<NextStep, Failure> {
         if let (Some(challenge), Some(open)) = (self.publishing.take(), &mut self.open) {
             open.accepted = matches!(self.stage, Stage::Validate(_));
             open.challenge = Some(challenge);
@@ -118,30 +118,34 @@ impl Order {
             Stage::Finalize | Stage::Download => (self.open_order()?.url.clone(), None),
         };
         let request = self.session.post(cx, &url, payload.as_ref())?;
-        Ok(if payload.is_some() { Next::Spend(request) } else { Next::Send(request) })
+        Ok(if payload.is_some() {
+            NextStep::SendRateLimited(request)
+        } else {
+            NextStep::Send(request)
+        })
     }
 
     pub(super) fn receive(
         &mut self,
         cx: &mut Context<'_>,
         response: &Response,
-    ) -> Result<Next, Failure> {
+    ) -> Result<NextStep, Failure> {
         if let Progress::Send(request) = self.session.receive(cx, response)? {
-            return Ok(Next::Send(request));
+            return Ok(NextStep::Send(request));
         }
         if !response.is_success() {
-            return self.recover(cx, response);
+            return self.handle_error_response(cx, response);
         }
         match self.stage.clone() {
             Stage::Create => {
                 let url = Url::location(response)?;
                 let key = Key(cx.crypto.generate_key()?);
                 self.open = Some(OpenOrder { url, key, challenge: None, accepted: false });
-                self.examine_order(cx, response)
+                self.handle_order(cx, response)
             }
-            Stage::Resume(_) | Stage::Poll(_) | Stage::Finalize => self.examine_order(cx, response),
+            Stage::Resume(_) | Stage::Poll(_) | Stage::Finalize => self.handle_order(cx, response),
             Stage::Authorize(url) | Stage::Validate(url) => {
-                self.examine_authorization(cx, url, response)
+                self.handle_authorization(cx, url, response)
             }
             Stage::Accept { authorization, .. } => {
                 let challenge = objects::parse(response, "challenge").ok();
@@ -156,13 +160,13 @@ impl Order {
                     str::from_utf8(&response.body).ok().filter(|pem| pem.len() <= CHAIN_MAX);
                 let chain =
                     chain.ok_or_else(|| Failure::rejected("the CA sent an invalid chain"))?;
-                Ok(Next::Issued { chain: chain.into(), key: self.open_order()?.key.clone() })
+                Ok(NextStep::Issued { chain: chain.into(), key: self.open_order()?.key.clone() })
             }
         }
     }
 
     /// Repeats a request that has failed, if that is safe and takes little time.
-    pub(super) fn retry(&mut self, mut failure: Failure) -> Result<Next, Failure> {
+    pub(super) fn retry(&mut self, mut failure: Failure) -> Result<NextStep, Failure> {
         let is_issued = matches!(self.stage, Stage::Download);
         self.stage = match self.stage.clone() {
             Stage::Create | Stage::Finalize => return Err(failure),
@@ -181,7 +185,7 @@ impl Order {
         failure.retry_after = failure.retry_after.map(|seconds| seconds.min(POLL_WAIT_MAX));
         self.retries += 1;
         let delay = self.next_delay(failure.retry_after.unwrap_or(0));
-        delay.filter(|_| self.retries <= RETRIES_MAX).map(Next::Sleep).ok_or(failure)
+        delay.filter(|_| self.retries <= RETRIES_MAX).map(NextStep::Sleep).ok_or(failure)
     }
 
     pub(super) const fn account(&self) -> &Account {
@@ -195,7 +199,7 @@ impl Order {
 
     fn payload(&self, cx: &Context<'_>) -> Value {
         let mut payload = Map::new();
-        payload.insert("identifiers".into(), json!([{ "type": "dns", "value": self.wanted.name }]));
+        payload.insert("identifiers".into(), json!([{ "type": "dns", "value": self.spec.name }]));
         for (field, value) in [("profile", &cx.options.profile), ("replaces", &self.replaces)] {
             payload.extend(value.as_deref().map(|value| (field.into(), value.into())));
         }
@@ -203,8 +207,12 @@ impl Order {
     }
 
     /// Handles an error response.
-    fn recover(&mut self, cx: &mut Context<'_>, response: &Response) -> Result<Next, Failure> {
-        let failure = Failure::of(response, true, cx.now);
+    fn handle_error_response(
+        &mut self,
+        cx: &mut Context<'_>,
+        response: &Response,
+    ) -> Result<NextStep, Failure> {
+        let failure = Failure::from_response(response, true, cx.now);
         let is_rejected = failure.cause == Cause::Rejected;
         let is_missing = response.status == 404;
         let next = match &self.stage {
@@ -231,7 +239,7 @@ impl Order {
             Stage::Accept { authorization, .. } if is_rejected => {
                 return self.poll_later(cx, Stage::Validate(authorization.clone()), response);
             }
-            Stage::Finalize if Problem::of(response).kind() == "orderNotReady" => {
+            Stage::Finalize if Problem::from_response(response).kind() == "orderNotReady" => {
                 return self.poll_later(cx, Stage::Poll(self.open_order()?.url.clone()), response);
             }
             Stage::Resume(_)
@@ -243,14 +251,14 @@ impl Order {
             | Stage::Finalize
             | Stage::Download => return self.retry(failure),
         };
-        self.enter(cx, next)
+        self.enter_stage(cx, next)
     }
 
-    fn examine_order(
+    fn handle_order(
         &mut self,
         cx: &mut Context<'_>,
         response: &Response,
-    ) -> Result<Next, Failure> {
+    ) -> Result<NextStep, Failure> {
         let order: objects::Order = objects::parse(response, "order")?;
         if matches!(order.status, State::Ready | State::Processing | State::Valid) {
             self.update_open(|open| open.challenge = None);
@@ -261,42 +269,42 @@ impl Order {
         match (order.status, authorization, order.finalize, order.certificate) {
             // A validation that failed between attempts counts like any other.
             (State::Invalid, Some(url), ..) if open.challenge.is_some() => {
-                self.enter(cx, Stage::Validate(url))
+                self.enter_stage(cx, Stage::Validate(url))
             }
             (State::Invalid, ..)
                 if matches!(self.stage, Stage::Resume(_)) && self.suspensions == 0 =>
             {
-                self.enter(cx, Stage::Create)
+                self.enter_stage(cx, Stage::Create)
             }
             (State::Invalid, ..) => {
                 let problem = order.error.unwrap_or_default();
                 Err(Failure::rejected(format!("the order is invalid: {problem}")))
             }
-            (State::Pending, Some(url), ..) => self.enter(cx, Stage::Authorize(url)),
+            (State::Pending, Some(url), ..) => self.enter_stage(cx, Stage::Authorize(url)),
             (State::Ready, _, Some(url), _) if !matches!(self.stage, Stage::Finalize) => {
-                let csr = cx.crypto.csr(&open.key.0, core::slice::from_ref(&self.wanted.name))?;
+                let csr = cx.crypto.csr(&open.key.0, core::slice::from_ref(&self.spec.name))?;
                 self.stage = Stage::Finalize;
                 self.session
                     .post(cx, &url, Some(&json!({ "csr": jws::base64(csr) })))
-                    .map(Next::Spend)
+                    .map(NextStep::SendRateLimited)
             }
             (State::Valid, _, _, Some(url)) => {
                 self.stage = Stage::Download;
-                self.session.post(cx, &url, None).map(Next::Send)
+                self.session.post(cx, &url, None).map(NextStep::Send)
             }
             _ => self.poll_later(cx, Stage::Poll(open.url), response),
         }
     }
 
-    fn examine_authorization(
+    fn handle_authorization(
         &mut self,
         cx: &mut Context<'_>,
         url: Url,
         response: &Response,
-    ) -> Result<Next, Failure> {
+    ) -> Result<NextStep, Failure> {
         let authorization: objects::Authorization = objects::parse(response, "authorization")?;
         let mut challenges = authorization.challenges.unwrap_or_default().into_iter();
-        let kind = self.wanted.method.as_str();
+        let kind = self.spec.method.as_str();
         match authorization.status {
             State::Valid if self.authorized == AUTHORIZATIONS_MAX => {
                 Err(Failure::rejected("the CA requires too many authorizations"))
@@ -305,7 +313,7 @@ impl Order {
                 self.authorized += 1;
                 (self.polls, self.waited, self.problem) = (0, Duration::ZERO, None);
                 self.update_open(|open| open.challenge = None);
-                self.enter(cx, Stage::Poll(self.open_order()?.url.clone()))
+                self.enter_stage(cx, Stage::Poll(self.open_order()?.url.clone()))
             }
             State::Invalid => Err(Failure::validation(challenges.find_map(|it| it.error))),
             State::Pending if matches!(self.stage, Stage::Authorize(_)) => {
@@ -313,7 +321,8 @@ impl Order {
                     let text = format!("the CA offers no {kind} challenge");
                     return Err(Failure::new(Cause::Validation, text));
                 };
-                let challenge = self.answer(cx, offer.token.as_deref().unwrap_or_default())?;
+                let challenge =
+                    self.answer_challenge(cx, offer.token.as_deref().unwrap_or_default())?;
                 let open = self.open_order()?;
                 let is_published = open.challenge.as_ref() == Some(&challenge);
                 // step-ca validates before it responds, so that response may have timed out.
@@ -328,7 +337,7 @@ impl Order {
                     Stage::Accept { authorization: url, challenge: offer.url }
                 };
                 self.publishing = Some(challenge.clone());
-                Ok(Next::Publish(challenge))
+                Ok(NextStep::PublishChallenge(challenge))
             }
             State::Pending | State::Ready | State::Processing => {
                 if let Some(own) = challenges.find(|challenge| challenge.kind == kind) {
@@ -343,26 +352,28 @@ impl Order {
     }
 
     /// Computes the answer to a challenge.
-    fn answer(&self, cx: &Context<'_>, token: &str) -> Result<Challenge, Failure> {
+    fn answer_challenge(&self, cx: &Context<'_>, token: &str) -> Result<Challenge, Failure> {
         // The token is served to anybody, so it must be base64url (RFC 8555, section 8.3).
         let is_safe = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
         if !(1..=TOKEN_MAX).contains(&token.len()) || !token.bytes().all(is_safe) {
             return Err(Failure::rejected("the CA sent an invalid challenge token"));
         }
         let response = jws::key_authorization(cx.crypto, &self.account().key.0, token)?;
-        let name = &self.wanted.name;
-        Ok(match self.wanted.method {
-            Method::Http01 => Challenge::Http { host: name.clone(), token: token.into(), response },
-            Method::Dns01 | Method::Dns01Command => Challenge::Dns {
+        let name = &self.spec.name;
+        Ok(match self.spec.method {
+            ChallengeType::Http01 => {
+                Challenge::Http { host: name.clone(), token: token.into(), response }
+            }
+            ChallengeType::Dns01 | ChallengeType::Dns01Command => Challenge::Dns {
                 name: format!("_acme-challenge.{}", name.strip_prefix("*.").unwrap_or(name)),
                 value: jws::base64(cx.crypto.sha256(response.as_bytes())),
             },
         })
     }
 
-    fn enter(&mut self, cx: &mut Context<'_>, stage: Stage) -> Result<Next, Failure> {
+    fn enter_stage(&mut self, cx: &mut Context<'_>, stage: Stage) -> Result<NextStep, Failure> {
         self.stage = stage;
-        self.proceed(cx)
+        self.advance(cx)
     }
 
     /// Enters `stage` after the CA's `Retry-After`, or after an exponential backoff.
@@ -371,11 +382,11 @@ impl Order {
         cx: &Context<'_>,
         stage: Stage,
         response: &Response,
-    ) -> Result<Next, Failure> {
+    ) -> Result<NextStep, Failure> {
         self.stage = stage;
         let retry_after = response.retry_after(cx.now).unwrap_or(0).min(POLL_WAIT_MAX);
         if let Some(delay) = self.next_delay(retry_after) {
-            return Ok(Next::Sleep(delay));
+            return Ok(NextStep::Sleep(delay));
         }
         let text = match &self.problem {
             Some(problem) => format!("the CA has not validated the name yet: {problem}"),
@@ -385,7 +396,10 @@ impl Order {
             return Err(Failure::new(Cause::Validation, text));
         }
         let is_reported = self.problem.is_some() || self.suspensions >= SUSPENSIONS_UNREPORTED;
-        Ok(Next::Suspend { retry_after, failure: is_reported.then(|| Failure::temporary(text)) })
+        Ok(NextStep::Suspend {
+            retry_after,
+            failure: is_reported.then(|| Failure::temporary(text)),
+        })
     }
 
     /// Returns the delay before the next poll, or `None` if the time for polling would be exceeded.

@@ -2,7 +2,7 @@
 //! (`spec/acme.md#coordination`).
 
 use super::message::Challenge;
-use super::store::{Claim, Store};
+use super::store::{OrderClaim, Store};
 use crate::basics::prelude::*;
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::Instant;
@@ -17,15 +17,15 @@ pub(super) struct Peers<'a> {
     pub(super) store: &'a Store,
     pub(super) node: &'a str,
     /// The other live nodes.
-    pub(super) others: &'a SortedSet<String>,
+    pub(super) live_peers: &'a SortedSet<String>,
     pub(super) now: Instant,
 }
 
 impl<'a> Peers<'a> {
     /// Returns how long this node leaves due work for `name` to the nodes ranked before it. The
     /// node that has received a request to renew the name ranks first.
-    pub(super) fn delay(&self, name: &str) -> Duration {
-        let rank = self.others.iter().take_while(|other| other.as_str() < self.node).count();
+    pub(super) fn rank_delay(&self, name: &str) -> Duration {
+        let rank = self.live_peers.iter().take_while(|other| other.as_str() < self.node).count();
         let rank = match self.store.requester(name) {
             Some(node) if node == self.node => 0,
             Some(_) => rank + 1,
@@ -35,8 +35,8 @@ impl<'a> Peers<'a> {
     }
 
     /// Returns the live nodes that are ordering, in the order of their rank, and their claims.
-    pub(super) fn ordering(&self) -> impl Iterator<Item = (&'a str, &'a Claim)> {
-        self.claims().filter(|(node, _)| *node == self.node || self.others.contains(*node))
+    pub(super) fn ordering_nodes(&self) -> impl Iterator<Item = (&'a str, &'a OrderClaim)> {
+        self.claims().filter(|(node, _)| *node == self.node || self.live_peers.contains(*node))
     }
 
     /// Returns the challenges to answer. They include those of dead nodes and of interrupted
@@ -56,7 +56,7 @@ impl<'a> Peers<'a> {
 
     /// Returns whether all other live nodes have acknowledged a claim.
     pub(super) fn have_acknowledged(&self, claim: u32) -> bool {
-        self.others.iter().all(|node| self.store.has_acknowledged(node, claim))
+        self.live_peers.iter().all(|node| self.store.has_acknowledged(node, claim))
     }
 
     /// Returns when the next claim expires.
@@ -65,7 +65,7 @@ impl<'a> Peers<'a> {
         expiries.filter(|expiry| *expiry > self.now).min()
     }
 
-    fn claims(&self) -> impl Iterator<Item = (&'a str, &'a Claim)> {
+    fn claims(&self) -> impl Iterator<Item = (&'a str, &'a OrderClaim)> {
         let valid =
             self.store.claims().filter(|(.., received)| self.now - *received < CLAIM_LIFETIME);
         valid.map(|(node, claim, _)| (node, claim))

@@ -6,8 +6,8 @@
 
 use super::dates::{DAY, HOUR, MINUTE};
 use super::message::RenewalState;
-use super::options::Wanted;
-use super::store::{Attempts, Budget, Certificate, Store};
+use super::options::CertificateSpec;
+use super::store::{Attempts, Certificate, OrderBudget, Store};
 use crate::basics::seed::{fnv1a, splitmix64};
 use crate::basics::time::Instant;
 
@@ -44,7 +44,7 @@ pub(super) struct Schedule<'a> {
 
 impl Schedule<'_> {
     /// Returns when a name is due for an order.
-    pub(super) fn order_at(&self, wanted: &Wanted) -> u64 {
+    pub(super) fn order_at(&self, wanted: &CertificateSpec) -> u64 {
         let (name, budget) = (&wanted.name, self.budget());
         let attempts = self.store.attempts(name).filter(|it| self.is_plausible(it.rejected_at));
         let token_at = |burst: u64| budget.full_at.saturating_sub((burst - 1) * ORDER_INTERVAL);
@@ -81,12 +81,14 @@ impl Schedule<'_> {
     /// starve the others.
     pub(super) fn priority(
         &self,
-        wanted: &Wanted,
+        wanted: &CertificateSpec,
         last_order: Option<Instant>,
     ) -> (bool, bool, Option<Instant>, u32, u64) {
         let name = &wanted.name;
-        let expiry =
-            self.store.served(name, self.now).map_or(u64::MAX, |it| it.not_after.as_unix());
+        let expiry = self
+            .store
+            .served_certificate(name, self.now)
+            .map_or(u64::MAX, |it| it.not_after.as_unix());
         (
             self.store.requester(name).is_none(),
             !wanted.is_own,
@@ -97,27 +99,30 @@ impl Schedule<'_> {
     }
 
     /// Returns whether a due order goes before the checks of renewal information.
-    pub(super) fn is_urgent(&self, wanted: &Wanted) -> bool {
+    pub(super) fn is_urgent(&self, wanted: &CertificateSpec) -> bool {
         self.is_preferred(wanted) || self.setbacks(&wanted.name) == 0
     }
 
     /// Returns whether a name's certificate has at most a sixth of its lifetime left.
     pub(super) fn is_expiring(&self, name: &str) -> bool {
-        let certificate = self.store.served(name, self.now);
+        let certificate = self.store.served_certificate(name, self.now);
         certificate.is_some_and(|it| it.not_after.as_unix() <= self.now + lifetime(it) / 6)
     }
 
-    pub(super) fn budget(&self) -> Budget {
+    pub(super) fn budget(&self) -> OrderBudget {
         let budget = Some(self.store.budget()).filter(|it| self.is_plausible(it.updated_at));
         let budget = budget.unwrap_or_default();
         let retry_after = budget.retry_after.min(budget.updated_at + PAUSE_MAX);
-        Budget { updated_at: self.now, retry_after, ..budget }
+        OrderBudget { updated_at: self.now, retry_after, ..budget }
     }
 
     /// Returns the budget that remains after one more order.
-    pub(super) fn spend(&self) -> Budget {
+    pub(super) fn budget_after_order(&self) -> OrderBudget {
         let budget = self.budget();
-        Budget { full_at: budget.full_at.max(self.now).saturating_add(ORDER_INTERVAL), ..budget }
+        OrderBudget {
+            full_at: budget.full_at.max(self.now).saturating_add(ORDER_INTERVAL),
+            ..budget
+        }
     }
 
     /// Returns the time before which a certificate obtained now is not renewed. This prevents a
@@ -126,7 +131,7 @@ impl Schedule<'_> {
         self.now + (not_after.saturating_sub(self.now) / 3).min(6 * HOUR)
     }
 
-    fn is_preferred(&self, wanted: &Wanted) -> bool {
+    fn is_preferred(&self, wanted: &CertificateSpec) -> bool {
         wanted.is_own || self.store.requester(&wanted.name).is_some()
     }
 

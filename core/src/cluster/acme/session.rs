@@ -28,14 +28,14 @@ pub(super) struct Session {
     nonce: Option<String>,
     /// The URL and payload of the current request.
     call: (Url, String),
-    awaited: Awaited,
+    pending_response: PendingResponse,
     nonce_retries: u8,
-    standing: Standing,
+    account_status: AccountStatus,
 }
 
 /// What this session has learned about its account.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Standing {
+enum AccountStatus {
     Unknown,
     /// The CA has refused a request, so the next request looks up the account.
     Suspect,
@@ -44,7 +44,7 @@ enum Standing {
 }
 
 #[derive(Clone, Copy)]
-enum Awaited {
+enum PendingResponse {
     Nonce,
     Account,
     Lookup,
@@ -66,9 +66,9 @@ impl Session {
             directory,
             account,
             nonce: None,
-            awaited: Awaited::Nonce,
+            pending_response: PendingResponse::Nonce,
             nonce_retries: 0,
-            standing: Standing::Unknown,
+            account_status: AccountStatus::Unknown,
         }
     }
 
@@ -90,32 +90,37 @@ impl Session {
         response: &Response,
     ) -> Result<Progress, Failure> {
         self.nonce = response.header("replay-nonce").map(String::from);
-        let problem =
-            if response.is_success() { Problem::default() } else { Problem::of(response) };
-        match (self.awaited, problem.kind()) {
+        let problem = if response.is_success() {
+            Problem::default()
+        } else {
+            Problem::from_response(response)
+        };
+        match (self.pending_response, problem.kind()) {
             (_, "badNonce") if self.nonce_retries < NONCE_RETRIES_MAX => self.nonce_retries += 1,
             // A private CA can lose its database.
-            (Awaited::Call | Awaited::Lookup, "accountDoesNotExist")
-                if self.standing != Standing::Checked =>
+            (PendingResponse::Call | PendingResponse::Lookup, "accountDoesNotExist")
+                if self.account_status != AccountStatus::Checked =>
             {
-                (self.account.url, self.standing) = (None, Standing::Unknown);
+                (self.account.url, self.account_status) = (None, AccountStatus::Unknown);
             }
             // This error has many causes, and step-ca sends the same text for all of them.
-            (Awaited::Call, "unauthorized") if self.standing == Standing::Unknown => {
-                self.standing = Standing::Suspect;
+            (PendingResponse::Call, "unauthorized")
+                if self.account_status == AccountStatus::Unknown =>
+            {
+                self.account_status = AccountStatus::Suspect;
             }
-            (Awaited::Lookup, _) => self.examine_lookup(cx, response)?,
-            (Awaited::Call, _) => return Ok(Progress::Answered),
-            (Awaited::Nonce | Awaited::Account, _) if !response.is_success() => {
-                return Err(Failure::of(response, false, cx.now));
+            (PendingResponse::Lookup, _) => self.check_account_status(cx, response)?,
+            (PendingResponse::Call, _) => return Ok(Progress::Answered),
+            (PendingResponse::Nonce | PendingResponse::Account, _) if !response.is_success() => {
+                return Err(Failure::from_response(response, false, cx.now));
             }
-            (Awaited::Nonce, _) if self.nonce.is_none() => {
+            (PendingResponse::Nonce, _) if self.nonce.is_none() => {
                 return Err(Failure::temporary("the CA sent no nonce"));
             }
-            (Awaited::Nonce, _) => {}
-            (Awaited::Account, _) => {
+            (PendingResponse::Nonce, _) => {}
+            (PendingResponse::Account, _) => {
                 self.account.url = Some(Url::location(response)?);
-                self.standing = Standing::Checked;
+                self.account_status = AccountStatus::Checked;
             }
         }
         self.next_request(cx).map(Progress::Send)
@@ -130,33 +135,39 @@ impl Session {
     }
 
     /// Fails if the account is deactivated or revoked (RFC 8555, section 7.3.6).
-    fn examine_lookup(&mut self, cx: &Context<'_>, response: &Response) -> Result<(), Failure> {
+    fn check_account_status(
+        &mut self,
+        cx: &Context<'_>,
+        response: &Response,
+    ) -> Result<(), Failure> {
         let account = objects::parse::<objects::Account>(response, "account");
-        if Problem::of(response).kind() == "unauthorized"
+        if Problem::from_response(response).kind() == "unauthorized"
             || response.is_success() && account.is_ok_and(|it| it.status == State::Invalid)
         {
             return Err(Failure::new(Cause::Deactivated, "the CA has deactivated the account"));
         }
-        self.standing = Standing::Checked;
-        let failure = (!response.is_success()).then(|| Failure::of(response, false, cx.now));
+        self.account_status = AccountStatus::Checked;
+        let failure =
+            (!response.is_success()).then(|| Failure::from_response(response, false, cx.now));
         failure.filter(Failure::is_local).map_or(Ok(()), Err)
     }
 
     fn next_request(&mut self, cx: &mut Context<'_>) -> Result<Request, Failure> {
         let Some(nonce) = self.nonce.take() else {
-            self.awaited = Awaited::Nonce;
+            self.pending_response = PendingResponse::Nonce;
             return Ok(Request::get(self.directory.new_nonce.as_str()));
         };
         let key = &self.account.key.0;
-        let is_suspect = self.standing == Standing::Suspect;
+        let is_suspect = self.account_status == AccountStatus::Suspect;
         let account = self.account.url.as_ref().filter(|_| !is_suspect);
         let (url, header, payload) = if let Some(account) = account {
-            self.awaited = Awaited::Call;
+            self.pending_response = PendingResponse::Call;
             let (url, payload) = &self.call;
             let header = json!({ "alg": "ES256", "kid": account, "nonce": nonce, "url": url });
             (url, header, payload.clone())
         } else {
-            self.awaited = if is_suspect { Awaited::Lookup } else { Awaited::Account };
+            self.pending_response =
+                if is_suspect { PendingResponse::Lookup } else { PendingResponse::Account };
             let payload = if is_suspect {
                 json!({ "onlyReturnExisting": true })
             } else {
@@ -178,7 +189,8 @@ impl Session {
         }
         if let Some(external) = &cx.options.external_account {
             let url = self.directory.new_account.as_str();
-            let binding = jws::bind(cx.crypto, &self.account.key.0, external, url)?;
+            let binding =
+                jws::external_account_binding(cx.crypto, &self.account.key.0, external, url)?;
             payload.insert("externalAccountBinding".into(), binding);
         }
         Ok(payload.into())

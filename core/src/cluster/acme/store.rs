@@ -5,13 +5,13 @@ use super::dates::DAY;
 use super::jws;
 use super::message::{Challenge, RenewalState};
 use super::objects::Url;
-use super::options::{Method, Wanted};
+use super::options::{CertificateSpec, ChallengeType};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::records::NEVER;
+use crate::cluster::records::NEVER_EXPIRES;
 use data_encoding::BASE64URL_NOPAD;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -104,7 +104,7 @@ pub(super) struct Renewal {
 /// The limits on all orders of the account.
 #[derive(Clone, Copy, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Budget {
+pub(super) struct OrderBudget {
     pub(super) updated_at: u64,
     /// When the bucket of orders will be full again.
     pub(super) full_at: u64,
@@ -116,7 +116,7 @@ pub(super) struct Budget {
 
 /// A node's announcement that it is ordering.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Claim {
+pub(super) struct OrderClaim {
     /// A random ID, which changes with the challenge, for other nodes to acknowledge.
     pub(super) id: u32,
     pub(super) name: String,
@@ -154,7 +154,7 @@ impl Certificate {
     /// Checks that a chain matches its key and `name`.
     pub(super) fn new(crypto: &dyn Crypto, name: &str, issued: Issued) -> Result<Self, String> {
         let Leaf { names, not_before, not_after, authority_key_id, serial } =
-            crypto.inspect(&issued.chain, &issued.key.0)?;
+            crypto.parse_leaf(&issued.chain, &issued.key.0)?;
         if !names.iter().any(|other| other.eq_ignore_ascii_case(name)) {
             return Err(format!("the certificate is not valid for {name}"));
         }
@@ -185,12 +185,12 @@ impl fmt::Debug for Certificate {
 /// A change that this node makes.
 pub(super) enum Change<'a> {
     Account(&'a Account),
-    Budget(Budget),
+    OrderBudget(OrderBudget),
     Certificate { name: &'a str, issued: &'a Issued, not_after: UnixTime },
     Attempts(&'a str, &'a Attempts),
     Renewal(&'a str, &'a Renewal),
     Request(&'a str, &'a RenewalRequest),
-    Claim(Option<&'a Claim>),
+    OrderClaim(Option<&'a OrderClaim>),
     Acknowledge(&'a [u32]),
 }
 
@@ -203,7 +203,7 @@ pub(super) struct Store {
     node: String,
     /// There is more than one account if a node ordered before it could reach the others.
     accounts: SortedMap<String, Account>,
-    budget: Budget,
+    budget: OrderBudget,
     /// Certificates by name and CA.
     certificates: SortedMap<String, SortedMap<String, Certificate>>,
     attempts: SortedMap<String, Attempts>,
@@ -212,7 +212,7 @@ pub(super) struct Store {
     /// An index of the challenges in `attempts`.
     challenges: SortedMap<String, Challenge>,
     /// Claims by node, with the time at which they were received.
-    claims: SortedMap<String, (Claim, Instant)>,
+    claims: SortedMap<String, (OrderClaim, Instant)>,
     acknowledgments: SortedMap<String, Vec<u32>>,
 }
 
@@ -265,8 +265,10 @@ impl Store {
         let after = |start: u64, span: u64| UnixTime::from_unix(start.saturating_add(span));
         let retained = after(now, RETENTION);
         let (key, value, expires) = match change {
-            Change::Account(it) => (format!("account/{ca}/{}", it.created), encode(it), NEVER),
-            Change::Budget(budget) => (format!("budget/{ca}"), encode(budget), retained),
+            Change::Account(it) => {
+                (format!("account/{ca}/{}", it.created), encode(it), NEVER_EXPIRES)
+            }
+            Change::OrderBudget(budget) => (format!("budget/{ca}"), encode(budget), retained),
             Change::Certificate { name, issued, not_after } => {
                 let expires = after(not_after.as_unix(), RETENTION);
                 (format!("certificate/{ca}/{name}"), encode(issued), expires)
@@ -274,7 +276,9 @@ impl Store {
             Change::Attempts(name, it) => (format!("attempts/{ca}/{name}"), encode(it), retained),
             Change::Renewal(name, it) => (format!("renewal/{ca}/{name}"), encode(it), retained),
             Change::Request(name, it) => (format!("request/{ca}/{name}"), encode(it), retained),
-            Change::Claim(it) => (format!("claim//{node}"), it.and_then(encode), after(now, DAY)),
+            Change::OrderClaim(it) => {
+                (format!("claim//{node}"), it.and_then(encode), after(now, DAY))
+            }
             Change::Acknowledge(ids) => {
                 (format!("acknowledged//{node}"), encode(ids), after(now, DAY))
             }
@@ -286,7 +290,7 @@ impl Store {
         self.accounts.values()
     }
 
-    pub(super) const fn budget(&self) -> Budget {
+    pub(super) const fn budget(&self) -> OrderBudget {
         self.budget
     }
 
@@ -297,7 +301,7 @@ impl Store {
 
     /// Returns the certificate to serve. After a change of CA, that is the old CA's certificate
     /// until the new CA has issued one.
-    pub(super) fn served(&self, name: &str, now: u64) -> Option<&Certificate> {
+    pub(super) fn served_certificate(&self, name: &str, now: u64) -> Option<&Certificate> {
         let latest = || self.certificates.get(name)?.values().max_by_key(|it| it.not_after);
         self.certificate(name).filter(|it| now < it.not_after.as_unix()).or_else(latest)
     }
@@ -318,7 +322,7 @@ impl Store {
     }
 
     /// Returns the challenge type for the next order.
-    pub(super) fn method(&self, wanted: &Wanted) -> Method {
+    pub(super) fn method(&self, wanted: &CertificateSpec) -> ChallengeType {
         wanted.fallback.filter(|_| self.uses_fallback(&wanted.name)).unwrap_or(wanted.method)
     }
 
@@ -352,7 +356,7 @@ impl Store {
         self.renewals.get(name).filter(|renewal| renewal.serial == self.serial(name))
     }
 
-    pub(super) fn claims(&self) -> impl Iterator<Item = (&str, &Claim, Instant)> {
+    pub(super) fn claims(&self) -> impl Iterator<Item = (&str, &OrderClaim, Instant)> {
         self.claims.iter().map(|(node, (claim, received))| (node.as_str(), claim, *received))
     }
 

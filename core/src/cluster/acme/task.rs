@@ -1,18 +1,18 @@
 //! Runs one job on this node: claims it, performs its requests and waits, and records its progress
 //! and result for the other nodes.
 
-use super::account::AccountChoice;
+use super::account::AccountSelector;
 use super::attempt;
 use super::dates::HOUR;
 use super::failure::{Cause, Failure};
 use super::http::{Request, Response};
-use super::job::{Job, Next};
-use super::local::Local;
+use super::job::{Job, NextStep};
 use super::message::{Action, Challenge, Event};
-use super::options::{Method, Wanted};
+use super::node_state::NodeState;
+use super::options::{CertificateSpec, ChallengeType};
 use super::peers::CLAIM_LIFETIME;
 use super::schedule::CHECK_INTERVAL_MAX;
-use super::store::{Certificate, Change, Claim, Issued, Key, Renewal};
+use super::store::{Certificate, Change, Issued, Key, OrderClaim, Renewal};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 
@@ -22,17 +22,17 @@ const REQUEST_TIMEOUT: Duration = Duration::from_mins(1);
 /// A command may wait until a DNS provider has published the record.
 const COMMAND_TIMEOUT: Duration = Duration::from_mins(10);
 /// How long other names wait for a command.
-const COMMAND_PATIENCE: Duration = Duration::from_secs(5);
+const SLOW_COMMAND_THRESHOLD: Duration = Duration::from_secs(5);
 const FLUSH_TIMEOUT: Duration = Duration::from_mins(1);
 /// The uptime from which a node renews an expiring certificate that it cannot store. Let's Encrypt
 /// allows five certificates per name and week, or one in 34 hours.
 const STABLE_UPTIME: Duration = Duration::from_hours(36);
 
 pub(super) struct Task {
-    wanted: Wanted,
+    spec: CertificateSpec,
     /// The serial number of the certificate that is checked or replaced.
     serial: String,
-    accounts: AccountChoice,
+    accounts: AccountSelector,
     /// The conversation with the CA. An order has none until its claim is acknowledged.
     job: Option<Job>,
     wait: Wait,
@@ -69,7 +69,7 @@ pub(super) enum Outcome {
 
 impl Task {
     /// Starts an order by announcing it to the other nodes.
-    pub(super) fn order(local: &mut Local, wanted: Wanted) -> Self {
+    pub(super) fn new_order(local: &mut NodeState, wanted: CertificateSpec) -> Self {
         let mut task = Self::new(local, wanted);
         task.claim(local, None);
         task
@@ -77,7 +77,7 @@ impl Task {
 
     /// Starts a check of a certificate's renewal information. It is harmless if several nodes check
     /// at once, so a check needs no claim.
-    pub(super) fn check(local: &Local, wanted: Wanted) -> Option<Self> {
+    pub(super) fn new_renewal_check(local: &NodeState, wanted: CertificateSpec) -> Option<Self> {
         let certificate = local.store.certificate(&wanted.name)?;
         let job = Some(Job::PrepareCheck(certificate.ari_id.clone()?));
         Some(Self { job, ..Self::new(local, wanted) })
@@ -85,7 +85,7 @@ impl Task {
 
     pub(super) fn response(
         &mut self,
-        local: &mut Local,
+        local: &mut NodeState,
         id: u64,
         result: Result<Response, String>,
     ) -> Option<Outcome> {
@@ -97,9 +97,9 @@ impl Task {
         self.perform(local, next)
     }
 
-    pub(super) fn command_done(
+    pub(super) fn on_command_done(
         &mut self,
-        local: &mut Local,
+        local: &mut NodeState,
         id: u64,
         result: Result<(), String>,
     ) -> Option<Outcome> {
@@ -113,7 +113,7 @@ impl Task {
                 }
                 self.finish(local, outcome)
             }
-            (None, Ok(())) => self.proceed(local),
+            (None, Ok(())) => self.advance(local),
             (None, Err(error)) => self.fail(
                 local,
                 Failure::new(Cause::Command, format!("the DNS command failed: {error}")),
@@ -121,13 +121,18 @@ impl Task {
         }
     }
 
-    pub(super) fn flushed(&mut self, local: &mut Local, id: u64, success: bool) -> Option<Outcome> {
+    pub(super) fn on_flushed(
+        &mut self,
+        local: &mut NodeState,
+        id: u64,
+        success: bool,
+    ) -> Option<Outcome> {
         let Wait::Flush(awaited, request) = &self.wait else { return None };
         let request = (*awaited == id).then(|| request.clone())?;
         let is_last_resort =
             local.uptime() >= STABLE_UPTIME && local.schedule().is_expiring(self.name());
         if success || is_last_resort {
-            return self.perform(local, Ok(Next::Send(request)));
+            return self.perform(local, Ok(NextStep::Send(request)));
         }
         let text = format!(
             "node {} cannot store its state, so a restart could lose the certificate; check that \
@@ -138,17 +143,17 @@ impl Task {
     }
 
     /// Continues after [`Self::is_due`] has returned true.
-    pub(super) fn end_wait(&mut self, local: &mut Local) -> Option<Outcome> {
+    pub(super) fn end_wait(&mut self, local: &mut NodeState) -> Option<Outcome> {
         match self.wait {
-            Wait::Acknowledgments(_) | Wait::Timer => self.proceed(local),
+            Wait::Acknowledgments(_) | Wait::Timer => self.advance(local),
             Wait::Response(id) => self.response(local, id, Err("timed out".into())),
-            Wait::Flush(id, _) => self.flushed(local, id, false),
-            Wait::Command(id, _) => self.command_done(local, id, Err("timed out".into())),
+            Wait::Flush(id, _) => self.on_flushed(local, id, false),
+            Wait::Command(id, _) => self.on_command_done(local, id, Err("timed out".into())),
         }
     }
 
     /// Returns whether the current wait is over.
-    pub(super) fn is_due(&self, local: &Local) -> bool {
+    pub(super) fn is_due(&self, local: &NodeState) -> bool {
         local.clock.now() >= self.wait_until
             || matches!(self.wait, Wait::Acknowledgments(id) if local.peers().have_acknowledged(id))
     }
@@ -163,12 +168,12 @@ impl Task {
     }
 
     pub(super) fn name(&self) -> &str {
-        &self.wanted.name
+        &self.spec.name
     }
 
     /// Returns whether the task has read the CA's directory, which is the same for all names.
     pub(super) const fn has_reached_ca(&self) -> bool {
-        matches!(self.job, Some(Job::Order(_) | Job::Check))
+        matches!(self.job, Some(Job::Order(_) | Job::CheckRenewalInfo))
     }
 
     pub(super) const fn started(&self) -> Instant {
@@ -179,12 +184,12 @@ impl Task {
         self.wait_until
     }
 
-    fn new(local: &Local, wanted: Wanted) -> Self {
+    fn new(local: &NodeState, spec: CertificateSpec) -> Self {
         let now = local.clock.now();
         Self {
-            serial: local.store.serial(&wanted.name).into(),
-            wanted,
-            accounts: AccountChoice::default(),
+            serial: local.store.serial(&spec.name).into(),
+            spec,
+            accounts: AccountSelector::default(),
             job: None,
             wait: Wait::Timer,
             wait_until: now,
@@ -194,20 +199,21 @@ impl Task {
         }
     }
 
-    fn claim(&mut self, local: &mut Local, challenge: Option<Challenge>) {
-        let claim = Claim { id: local.rng.next_u32(), name: self.wanted.name.clone(), challenge };
-        local.write(&Change::Claim(Some(&claim)));
+    fn claim(&mut self, local: &mut NodeState, challenge: Option<Challenge>) {
+        let claim =
+            OrderClaim { id: local.rng.next_u32(), name: self.spec.name.clone(), challenge };
+        local.write(&Change::OrderClaim(Some(&claim)));
         self.wait_for(local, Wait::Acknowledgments(claim.id), ACKNOWLEDGMENT_TIMEOUT);
     }
 
-    fn wait_for(&mut self, local: &Local, wait: Wait, timeout: Duration) {
+    fn wait_for(&mut self, local: &NodeState, wait: Wait, timeout: Duration) {
         self.wait = wait;
         self.wait_until = local.clock.now() + timeout;
     }
 
-    fn proceed(&mut self, local: &mut Local) -> Option<Outcome> {
+    fn advance(&mut self, local: &mut NodeState) -> Option<Outcome> {
         let next = if let Some(job) = &mut self.job {
-            job.proceed(&mut local.context())
+            job.advance(&mut local.context())
         } else if self.must_yield(local) {
             return self.finish(local, Outcome::Yielded);
         } else {
@@ -221,79 +227,85 @@ impl Task {
 
     /// Returns whether a node of better rank has claimed at the same time, or the acknowledgments
     /// came with records that make the order unnecessary.
-    fn must_yield(&self, local: &Local) -> bool {
-        let first = local.peers().ordering().next().map(|(node, _)| node);
+    fn must_yield(&self, local: &NodeState) -> bool {
+        let first = local.peers().ordering_nodes().next().map(|(node, _)| node);
         first.is_some_and(|node| node != local.options.node)
-            || local.schedule().order_at(&self.wanted) > local.unix_time()
+            || local.schedule().order_at(&self.spec) > local.unix_time()
     }
 
-    fn start_order(&mut self, local: &mut Local) -> Result<Next, Failure> {
+    fn start_order(&mut self, local: &mut NodeState) -> Result<NextStep, Failure> {
         let attempts = local.store.edit_attempts(self.name());
         let job = Job::Prepare {
-            wanted: Wanted { method: local.store.method(&self.wanted), ..self.wanted.clone() },
+            spec: CertificateSpec { method: local.store.method(&self.spec), ..self.spec.clone() },
             account: self.accounts.choose(local)?.into(),
             open: attempts.order.filter(|_| !self.accounts.is_replacing()),
             replaces: local.store.certificate(self.name()).and_then(|it| it.ari_id.clone()),
             suspensions: attempts.suspensions,
         };
-        self.job.insert(job).proceed(&mut local.context())
+        self.job.insert(job).advance(&mut local.context())
     }
 
-    fn perform(&mut self, local: &mut Local, next: Result<Next, Failure>) -> Option<Outcome> {
+    fn perform(
+        &mut self,
+        local: &mut NodeState,
+        next: Result<NextStep, Failure>,
+    ) -> Option<Outcome> {
         if local.store.serial(self.name()) != self.serial {
             return self.finish(local, Outcome::Yielded);
         }
         self.save_progress(local);
         match next {
             Err(failure) => return self.fail(local, failure),
-            Ok(Next::Suspend { retry_after, failure }) => {
+            Ok(NextStep::Suspend { retry_after, failure }) => {
                 attempt::suspend(local, self.name(), retry_after);
                 return match failure {
                     Some(failure) => self.fail(local, failure),
                     None => self.finish(local, Outcome::Suspended),
                 };
             }
-            Ok(Next::Issued { chain, key }) => {
+            Ok(NextStep::Issued { chain, key }) => {
                 return match self.install(local, chain, key) {
                     Ok(()) => self.finish(local, Outcome::Issued),
                     Err(error) => self.fail(local, Failure::rejected(error)),
                 };
             }
-            Ok(Next::Checked { window, interval }) => {
+            Ok(NextStep::Checked { window, interval }) => {
                 self.save_renewal(local, window, interval);
                 return Some(Outcome::Checked);
             }
             Ok(_) if local.clock.now() - self.started >= CLAIM_LIFETIME => {
                 return self.fail(local, Failure::temporary("the order took too long"));
             }
-            Ok(Next::Send(request)) => {
+            Ok(NextStep::Send(request)) => {
                 let id = local.next_id();
                 local.actions.push_back(Action::Request { id, request });
                 self.wait_for(local, Wait::Response(id), REQUEST_TIMEOUT);
             }
-            Ok(Next::Spend(request)) => {
+            Ok(NextStep::SendRateLimited(request)) => {
                 let id = local.next_id();
                 local.actions.push_back(Action::Flush(id));
                 self.wait_for(local, Wait::Flush(id, request), FLUSH_TIMEOUT);
             }
-            Ok(Next::Sleep(span)) => self.wait_for(local, Wait::Timer, span),
-            Ok(Next::Publish(Challenge::Dns { name, value })) if self.has_command() => {
+            Ok(NextStep::Sleep(span)) => self.wait_for(local, Wait::Timer, span),
+            Ok(NextStep::PublishChallenge(Challenge::Dns { name, value }))
+                if self.has_command() =>
+            {
                 let record = (name, value);
                 match self.txt_record.replace(record.clone()) {
-                    Some(earlier) if earlier == record => return self.proceed(local),
+                    Some(earlier) if earlier == record => return self.advance(local),
                     Some(earlier) => self.run_command(local, false, earlier),
                     None => {}
                 }
                 self.run_command(local, true, record);
             }
-            Ok(Next::Publish(challenge)) => self.claim(local, Some(challenge)),
+            Ok(NextStep::PublishChallenge(challenge)) => self.claim(local, Some(challenge)),
         }
         None
     }
 
     /// Stores a new account or order as soon as the CA has created it, so that it is not lost with
     /// this node.
-    fn save_progress(&mut self, local: &mut Local) {
+    fn save_progress(&mut self, local: &mut NodeState) {
         let Some(Job::Order(order)) = &self.job else { return };
         self.accounts.save(local, order.account(), order.open().is_some());
         let mut attempts = local.store.edit_attempts(self.name());
@@ -301,12 +313,12 @@ impl Task {
             let is_new = attempts.order.replace(open.clone()).is_none_or(|old| old.key != open.key);
             local.write(&Change::Attempts(self.name(), &attempts));
             if is_new {
-                local.write(&Change::Budget(local.schedule().spend()));
+                local.write(&Change::OrderBudget(local.schedule().budget_after_order()));
             }
         }
     }
 
-    fn install(&self, local: &mut Local, chain: String, key: Key) -> Result<(), String> {
+    fn install(&self, local: &mut NodeState, chain: String, key: Key) -> Result<(), String> {
         let mut issued = Issued { chain, key, keep_until: 0 };
         let Certificate { not_after, serial, .. } =
             Certificate::new(&*local.crypto, self.name(), issued.clone())
@@ -324,24 +336,24 @@ impl Task {
     }
 
     /// Stores the result of a check. Without a new window, the previous one remains in effect.
-    fn save_renewal(&self, local: &mut Local, window: Option<(u64, u64)>, interval: u64) {
+    fn save_renewal(&self, local: &mut NodeState, window: Option<(u64, u64)>, interval: u64) {
         let serial = self.serial.clone();
         let window = window.or_else(|| local.store.renewal(self.name())?.window);
         let renewal = Renewal { serial, window, check_at: local.unix_time() + interval };
         local.write(&Change::Renewal(self.name(), &renewal));
     }
 
-    fn fail(&mut self, local: &mut Local, mut failure: Failure) -> Option<Outcome> {
+    fn fail(&mut self, local: &mut NodeState, mut failure: Failure) -> Option<Outcome> {
         attempt::pause_others(local, &failure);
         match &self.job {
             Some(Job::PrepareCheck(_)) => return Some(Outcome::CheckFailed(failure)),
-            Some(Job::Check) => {
+            Some(Job::CheckRenewalInfo) => {
                 let interval = failure.retry_after.unwrap_or(0).clamp(HOUR, CHECK_INTERVAL_MAX);
                 self.save_renewal(local, None, interval);
                 return Some(Outcome::CheckFailed(failure));
             }
             Some(Job::Order(order)) if failure.cause == Cause::Deactivated => {
-                self.accounts.refuse(order.account());
+                self.accounts.mark_refused(order.account());
                 self.job = None;
                 let next = self.start_order(local);
                 return self.perform(local, next);
@@ -357,13 +369,13 @@ impl Task {
             }
             Some(Job::Order(_) | Job::Prepare { .. }) | None => {}
         }
-        attempt::fail(local, &self.wanted, &failure);
+        attempt::fail(local, &self.spec, &failure);
         self.finish(local, Outcome::OrderFailed(failure))
     }
 
     /// Releases the claim. A TXT record that the CA no longer needs is removed first, because the
     /// next order may use the same name.
-    fn finish(&mut self, local: &mut Local, outcome: Outcome) -> Option<Outcome> {
+    fn finish(&mut self, local: &mut NodeState, outcome: Outcome) -> Option<Outcome> {
         let needed = self.open_txt_record(local);
         if let Some(record) = self.txt_record.take().filter(|it| Some(it) != needed.as_ref()) {
             self.outcome = Some(outcome);
@@ -371,12 +383,12 @@ impl Task {
             return None;
         }
         let remaining = local.parked_claim.clone();
-        local.write(&Change::Claim(remaining.as_ref()));
+        local.write(&Change::OrderClaim(remaining.as_ref()));
         Some(outcome)
     }
 
     /// Returns the TXT record that the command has created for the open order, on any node.
-    fn open_txt_record(&self, local: &Local) -> Option<(String, String)> {
+    fn open_txt_record(&self, local: &NodeState) -> Option<(String, String)> {
         let Challenge::Dns { name, value } = local.store.challenge(self.name())? else {
             return None;
         };
@@ -384,15 +396,20 @@ impl Task {
     }
 
     fn has_command(&self) -> bool {
-        [Some(self.wanted.method), self.wanted.fallback].contains(&Some(Method::Dns01Command))
+        [Some(self.spec.method), self.spec.fallback].contains(&Some(ChallengeType::Dns01Command))
     }
 
-    fn run_command(&mut self, local: &mut Local, present: bool, (name, value): (String, String)) {
+    fn run_command(
+        &mut self,
+        local: &mut NodeState,
+        present: bool,
+        (name, value): (String, String),
+    ) {
         let id = local.next_id();
         local.actions.push_back(Action::Command { id, present, name, value });
         self.wait_for(
             local,
-            Wait::Command(id, local.clock.now() + COMMAND_PATIENCE),
+            Wait::Command(id, local.clock.now() + SLOW_COMMAND_THRESHOLD),
             COMMAND_TIMEOUT,
         );
     }

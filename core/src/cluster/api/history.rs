@@ -24,7 +24,7 @@ pub struct Endpoint<C = Text> {
     pub endpoint: String,
     pub state: Text,
     pub availability: Option<f64>,
-    pub timeline: Vec<Segment<C>>,
+    pub timeline: Vec<TimelineSegment<C>>,
     #[serde(flatten)]
     pub page: Page<Item<C>>,
 }
@@ -41,14 +41,14 @@ pub struct Item<C = Text> {
     pub message: String,
     pub hint: Option<Text>,
     #[serde(flatten)]
-    pub who: Who,
+    pub who: Participants,
     pub source: Text,
 }
 
 /// The node and the agent that an item concerns.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Who {
+pub struct Participants {
     pub node: Option<String>,
     pub agent: Option<String>,
     pub address: Option<IpAddr>,
@@ -59,7 +59,7 @@ pub struct Who {
 /// A period in which the state of an endpoint did not change.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Segment<C = Text> {
+pub struct TimelineSegment<C = Text> {
     pub from_ms: u64,
     pub to_ms: u64,
     pub state: State,
@@ -83,7 +83,7 @@ pub enum State {
 /// An item of `/status/history`.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default, bound(deserialize = "C: Deserialize<'de> + Default"))]
-pub struct Unattributed<C = Text> {
+pub struct UnattributedEvent<C = Text> {
     #[serde(flatten)]
     pub item: Item<C>,
     pub port: Option<Text>,
@@ -96,14 +96,14 @@ pub struct Unattributed<C = Text> {
 /// An item of `/status/offline`.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default, bound(deserialize = "C: Deserialize<'de> + Default"))]
-pub struct Offline<C = Text> {
+pub struct OfflineEndpoint<C = Text> {
     pub endpoint: String,
     pub since_ms: u64,
     pub reason: C,
     pub message: Text,
     pub hint: Option<Text>,
     #[serde(flatten)]
-    pub who: Who,
+    pub who: Participants,
     pub was_online: bool,
     pub last_refusal: Option<Item<C>>,
 }

@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 /// The fields that all objects have.
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Common {
+pub struct CommonFields {
     pub created: u64,
     pub updated: u64,
     pub etag: String,
@@ -51,7 +51,7 @@ pub struct Tenant {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub port_ranges: Option<String>,
     #[serde(flatten)]
-    pub common: Common,
+    pub common: CommonFields,
 }
 
 #[derive(Default, Debug, Serialize, Deserialize)]
@@ -75,7 +75,7 @@ pub struct Credential {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub invite: Option<String>,
     #[serde(flatten)]
-    pub common: Common,
+    pub common: CommonFields,
 }
 
 #[derive(Default, Debug, Serialize, Deserialize)]
@@ -88,7 +88,7 @@ pub struct Domain {
     pub message: String,
     pub missing_records: Vec<DnsRecord>,
     #[serde(flatten)]
-    pub common: Common,
+    pub common: CommonFields,
 }
 
 #[derive(Clone, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
@@ -111,13 +111,13 @@ pub struct Port {
     pub status: String,
     pub message: String,
     #[serde(flatten)]
-    pub common: Common,
+    pub common: CommonFields,
 }
 
 /// An entry of the audit log, as it is stored and listed.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Change {
+pub struct AuditEntry {
     pub time: u64,
     pub node: String,
     pub role: String,
@@ -146,7 +146,7 @@ impl Usage {
     pub const CSV_HEADER: &str = "tenant,period,requests,connections,bytes_in,bytes_out";
 
     /// Formats the row as CSV, without a line ending. No valid value needs quotes.
-    pub fn csv(&self) -> String {
+    pub fn to_csv(&self) -> String {
         let Self { tenant, period, requests, connections, bytes_in, bytes_out } = self;
         format!("{tenant},{period},{requests},{connections},{bytes_in},{bytes_out}")
     }
@@ -165,7 +165,7 @@ pub struct BackupPage {
 /// The result of restoring one page.
 #[derive(Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Restored {
+pub struct RestoreCounts {
     pub restored: usize,
     pub unchanged: usize,
     pub superseded: usize,

@@ -32,13 +32,13 @@ pub struct Envelope<T> {
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MissingNode {
     pub node: String,
-    pub reason: Absence,
+    pub reason: MissingReason,
 }
 
 /// Why a node's part is missing.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Absence {
+pub enum MissingReason {
     /// Gossip has declared the node dead.
     Dead,
     /// The connection to the node failed, or another node responded at its address.

@@ -23,13 +23,13 @@ pub struct Problem {
     pub hint: Option<Text>,
     pub time_ms: Option<u64>,
     pub total: usize,
-    pub affected: Vec<Affected>,
+    pub affected: Vec<AffectedResource>,
 }
 
 /// A node, an endpoint, a certificate or an address that has a problem.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Affected {
+pub struct AffectedResource {
     #[serde(rename = "type")]
     pub kind: Text,
     pub name: String,

@@ -76,7 +76,7 @@ impl Zones {
             let edns = query.as_ref().and_then(|query| query.edns);
             let mut out = Vec::from([id_high, id_low, flags, records.code & 0xf]);
             for count in [query.iter().len(), answers.len(), authority.len(), edns.iter().len()] {
-                out.extend(length(count));
+                out.extend(encode_length(count));
             }
             out.extend(query.iter().flat_map(|query| query.question));
             out.extend(answers.iter().chain(authority).flatten());
@@ -100,16 +100,17 @@ impl Zones {
         let apex = core::iter::successors(Some(name), |name| parent(name))
             .find(|name| self.apexes.contains(*name));
         let Some(apex) =
-            apex.filter(|_| query.class == INTERNET && !TRANSFERS.contains(&query.kind))
+            apex.filter(|_| query.class == CLASS_IN && !ZONE_TRANSFER_TYPES.contains(&query.kind))
         else {
             return Records::error(REFUSED);
         };
         // Names in records point into the question, which keeps responses small.
         let start = name.len() - apex.len();
-        let domain = pointer(start + LABEL.len());
+        let domain = compression_pointer(start + LABEL.len());
         let server = self.name_server.as_deref().unwrap_or(&domain);
         let timers = SOA_FIELDS.map(u32::to_be_bytes);
-        let soa = record(start, SOA, TTL, &[server, &domain, timers.as_flattened()].concat());
+        let soa =
+            encode_record(start, SOA, TTL, &[server, &domain, timers.as_flattened()].concat());
         let answers = match (query.kind, start) {
             (TXT, _) => {
                 // `DOMAIN.ZONE` has the values of `_acme-challenge.DOMAIN`, as a target for CNAMEs.
@@ -120,7 +121,7 @@ impl Zones {
             }
             // A subset of the records is a valid response to ANY (RFC 8482).
             (SOA | ANY, 0) => Vec::from([soa.clone()]),
-            (NS, 0) => Vec::from([record(0, NS, NS_TTL, server)]),
+            (NS, 0) => Vec::from([encode_record(0, NS, NS_TTL, server)]),
             // Never NXDOMAIN, which a resolver would apply to all names below (RFC 8020).
             _ => Vec::new(),
         };
@@ -184,22 +185,27 @@ fn encode(name: &str) -> Vec<u8> {
 }
 
 fn text_record(value: &str) -> Option<Vec<u8>> {
-    Some(record(0, TXT, TTL, &[&[u8::try_from(value.len()).ok()?], value.as_bytes()].concat()))
+    Some(encode_record(
+        0,
+        TXT,
+        TTL,
+        &[&[u8::try_from(value.len()).ok()?], value.as_bytes()].concat(),
+    ))
 }
 
 /// Encodes a record whose owner is the question's name from the offset `owner` on.
-fn record(owner: usize, kind: u16, ttl: u32, data: &[u8]) -> Vec<u8> {
-    let head = [pointer(owner), kind.to_be_bytes(), INTERNET.to_be_bytes()];
-    [head.as_flattened(), &ttl.to_be_bytes(), &length(data.len()), data].concat()
+fn encode_record(owner: usize, kind: u16, ttl: u32, data: &[u8]) -> Vec<u8> {
+    let head = [compression_pointer(owner), kind.to_be_bytes(), CLASS_IN.to_be_bytes()];
+    [head.as_flattened(), &ttl.to_be_bytes(), &encode_length(data.len()), data].concat()
 }
 
 /// Returns a compression pointer to an offset in the question's name.
-fn pointer(offset: usize) -> [u8; 2] {
-    length(0xc000 + HEADER_BYTES + offset)
+fn compression_pointer(offset: usize) -> [u8; 2] {
+    encode_length(0xc000 + HEADER_BYTES + offset)
 }
 
 /// Encodes a length or a count.
-pub(super) fn length(count: usize) -> [u8; 2] {
+pub(super) fn encode_length(count: usize) -> [u8; 2] {
     u16::try_from(count).expect("the sizes of names and records are bounded").to_be_bytes()
 }
 
@@ -232,10 +238,10 @@ const REFUSED: u8 = 5;
 const BADVERS: u8 = 16;
 
 // The class, and record types.
-const INTERNET: u16 = 1;
+const CLASS_IN: u16 = 1;
 const NS: u16 = 2;
 const SOA: u16 = 6;
 const TXT: u16 = 16;
 const OPT: u16 = 41;
-const TRANSFERS: [u16; 2] = [251, 252];
+const ZONE_TRANSFER_TYPES: [u16; 2] = [251, 252];
 const ANY: u16 = 255;

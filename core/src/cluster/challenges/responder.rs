@@ -1,6 +1,6 @@
 //! The DNS server for DNS-01 challenges, over UDP and TCP.
 
-use super::dns::{Response, Zones, length};
+use super::dns::{Response, Zones, encode_length};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -13,7 +13,7 @@ pub struct DnsResponder {
     zones: Arc<Zones>,
     /// The start of the current second, and the bytes by which UDP responses have exceeded their
     /// queries since then.
-    excess: Option<(Instant, usize)>,
+    amplification: Option<(Instant, usize)>,
 }
 
 /// The state of a TCP connection.
@@ -29,17 +29,17 @@ impl DnsResponder {
     fn on_datagram(&mut self, from: SocketAddr, query: &[u8]) {
         let Some(Response { complete, truncated }) = self.zones.respond(query) else { return };
         let fits = complete.len() <= UDP_BYTES_MAX
-            && self.allow_excess(complete.len().saturating_sub(query.len()));
+            && self.allow_amplification(complete.len().saturating_sub(query.len()));
         let bytes = if fits { complete } else { truncated }.into();
         self.io.actions.push_back(Action::Datagram { to: from, bytes });
     }
 
     /// Limits what the responder adds to a reflection attack, whatever the forged addresses are.
     /// A real client repeats a truncated query over TCP.
-    fn allow_excess(&mut self, bytes: usize) -> bool {
+    fn allow_amplification(&mut self, bytes: usize) -> bool {
         let now = self.io.clock.now();
-        self.excess.take_if(|(start, _)| *start + Duration::from_secs(1) <= now);
-        let (_, used) = self.excess.get_or_insert((now, 0));
+        self.amplification.take_if(|(start, _)| *start + Duration::from_secs(1) <= now);
+        let (_, used) = self.amplification.get_or_insert((now, 0));
         let is_allowed = *used + bytes <= UDP_EXCESS_BYTES_PER_SECOND;
         if is_allowed {
             *used += bytes;
@@ -84,7 +84,7 @@ impl DnsResponder {
             }
             let Some((query, after)) = after.split_at_checked(size) else { break false };
             let Some(Response { complete, .. }) = self.zones.respond(query) else { break true };
-            held.machine.outbox.put(&length(complete.len()));
+            held.machine.outbox.put(&encode_length(complete.len()));
             held.machine.outbox.put(&complete);
             (rest, *queries) = (after, *queries + 1);
             if *queries == QUERIES_MAX {

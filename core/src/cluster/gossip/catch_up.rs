@@ -5,9 +5,9 @@
 //! member that is still syncing marks its response with `Joining`. Such responses are used only if
 //! no ready member is found, as when all nodes start at once.
 
-use super::consult::SyncPurpose;
 use super::dispatch::{PacketBuilder, Source};
-use super::machine::{Action, Key, Machine};
+use super::machine::{Action, Machine, TimerKey};
+use super::sync::SyncPurpose;
 use super::wire::{Message, Messages};
 use crate::basics::id::InstanceId;
 use crate::basics::sorted_map::SortedMap;
@@ -31,7 +31,7 @@ pub(super) struct Searching {
     /// When the first join request was sent.
     since: Option<Instant>,
     /// The number of join requests in flight.
-    open: usize,
+    joins_in_flight: usize,
     /// The nodes that were already sent a join request. They are skipped until the periodic retry
     /// clears this set.
     tried: SortedSet<InstanceId>,
@@ -39,7 +39,7 @@ pub(super) struct Searching {
     joining: SortedSet<InstanceId>,
     /// The highest sequence number of each endpoint log that nodes in their own initial sync have
     /// reported. These become the sync targets if no ready node is found.
-    goals: SortedMap<InstanceId, u64>,
+    target_sequences: SortedMap<InstanceId, u64>,
 }
 
 impl Default for Stage {
@@ -53,7 +53,7 @@ impl Machine {
     /// request is in flight or that node was already tried.
     pub(super) fn join_through(&mut self, from: Source) {
         let Stage::Searching(search) = &self.join.stage else { return };
-        if search.open == 0 && !search.tried.contains(&from.instance) {
+        if search.joins_in_flight == 0 && !search.tried.contains(&from.instance) {
             self.send_join(from.instance);
         }
     }
@@ -66,7 +66,7 @@ impl Machine {
         let Stage::Searching(search) = &mut self.join.stage else { return };
         search.since.get_or_insert(self.clock.now());
         search.tried.insert(instance);
-        search.open += usize::from(asked);
+        search.joins_in_flight += usize::from(asked);
     }
 
     /// Sends a join request to a random live node that has not been tried yet. Returns `false` if
@@ -76,7 +76,7 @@ impl Machine {
         if search.tried.len() >= TRIED_MAX {
             return false;
         }
-        let fit = |known: &super::members::Known| !search.tried.contains(&known.member.boot);
+        let fit = |known: &super::members::MemberEntry| !search.tried.contains(&known.member.boot);
         let Some(instance) = self.members.sample(&mut self.rng, 1, fit).pop() else { return false };
         self.send_join(instance);
         true
@@ -87,13 +87,13 @@ impl Machine {
     pub(super) fn retry_join(&mut self) {
         let Stage::Searching(search) = &self.join.stage else { return };
         // Allow a few concurrent join requests, so that one slow member does not delay startup.
-        if search.open >= JOINS_MAX {
+        if search.joins_in_flight >= JOINS_MAX {
             return;
         }
         if !self.check_cold_start()
             && let Stage::Searching(search) = &mut self.join.stage
         {
-            if search.open == 0 {
+            if search.joins_in_flight == 0 {
                 search.tried.clear();
                 search.joining.clear();
             }
@@ -102,9 +102,9 @@ impl Machine {
     }
 
     /// Handles a failed join request by trying another member.
-    pub(super) fn join_failed(&mut self) {
+    pub(super) fn on_join_failed(&mut self) {
         let Stage::Searching(search) = &mut self.join.stage else { return };
-        search.open = search.open.saturating_sub(1);
+        search.joins_in_flight = search.joins_in_flight.saturating_sub(1);
         self.try_next_member();
     }
 
@@ -112,7 +112,7 @@ impl Machine {
     /// endpoint log, which this node must reach to finish its initial sync.
     pub(super) fn handle_join_response(&mut self, from: InstanceId, messages: Messages<'_>) {
         let Stage::Searching(search) = &mut self.join.stage else { return };
-        search.open = search.open.saturating_sub(1);
+        search.joins_in_flight = search.joins_in_flight.saturating_sub(1);
         let (mut goals, mut joining) = (SortedMap::new(), false);
         for message in messages.filter_map(Result::ok) {
             if let Message::Heads { heads, .. } = message {
@@ -127,7 +127,7 @@ impl Machine {
         }
         search.joining.insert(from);
         for (instance, goal) in goals {
-            let held = search.goals.entry(instance).or_default();
+            let held = search.target_sequences.entry(instance).or_default();
             *held = goal.max(*held);
         }
         if !self.try_next_member() {
@@ -158,7 +158,7 @@ impl Machine {
     ) -> bool {
         let progressed = before.is_some_and(|before| self.replicas.lag().ops < before);
         if progressed && !self.is_ready() {
-            for want in self.replicas.missing(self.now(), self.ops_timeout(reply.to)) {
+            for want in self.replicas.missing_ops_requests(self.now(), self.ops_timeout(reply.to)) {
                 self.append(reply, &want);
             }
         }
@@ -178,7 +178,7 @@ impl Machine {
         if !enough || !long {
             return false;
         }
-        self.join.stage = Stage::CatchingUp(core::mem::take(&mut search.goals));
+        self.join.stage = Stage::CatchingUp(core::mem::take(&mut search.target_sequences));
         self.check_ready();
         true
     }
@@ -192,21 +192,21 @@ impl Machine {
                 && self.replicas.head(*instance).is_some_and(|head| head < *goal)
         };
         if !goals.iter().any(behind) {
-            self.ready(true);
+            self.mark_ready(true);
         }
     }
 
     /// Marks this node as ready when the initial sync times out.
     pub(super) fn expire_initial_sync(&mut self) {
         if !self.is_ready() {
-            self.ready(false);
+            self.mark_ready(false);
         }
     }
 
-    pub(super) fn ready(&mut self, complete: bool) {
+    pub(super) fn mark_ready(&mut self, complete: bool) {
         self.join.stage = Stage::Ready;
-        self.timers.forget(Key::Ready);
-        self.act(Action::Ready { complete });
+        self.timers.forget(TimerKey::InitialSyncTimeout);
+        self.push_action(Action::Ready { complete });
     }
 }
 

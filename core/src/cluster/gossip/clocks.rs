@@ -10,9 +10,9 @@ use core::time::Duration;
 /// A member's wall-clock time, and when it arrived. The reading does not depend on this node's wall
 /// clock, so a jump of that clock changes all offsets immediately.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Reading {
+pub(super) struct ClockSample {
     unix_time: UnixTime,
-    at: Instant,
+    received_at: Instant,
 }
 
 impl Machine {
@@ -24,11 +24,11 @@ impl Machine {
     /// Stores the time in a member's reply to a request that was sent at `asked`. A slow reply is
     /// ignored, as in Cristian's algorithm, because its delay would look like a late clock.
     pub(super) fn record_clock(&mut self, from: InstanceId, asked: Instant, unix_time: UnixTime) {
-        let at = self.now();
-        if at.since(asked) <= ROUND_TRIP_MAX
+        let received_at = self.now();
+        if received_at.since(asked) <= ROUND_TRIP_MAX
             && let Some(known) = self.members.get_mut(from)
         {
-            known.clock = Some(Reading { unix_time, at });
+            known.clock = Some(ClockSample { unix_time, received_at });
         }
     }
 
@@ -36,8 +36,8 @@ impl Machine {
     /// clock is ahead of this node's clock.
     pub(crate) fn clock_offsets(&self, now: Instant) -> impl Iterator<Item = (&Member, i64)> {
         self.members.live_members().filter_map(move |known| {
-            let reading = known.clock.filter(|it| now.since(it.at) <= READING_LIFETIME)?;
-            let theirs = reading.unix_time.as_unix() + now.since(reading.at).as_secs();
+            let reading = known.clock.filter(|it| now.since(it.received_at) <= SAMPLE_LIFETIME)?;
+            let theirs = reading.unix_time.as_unix() + now.since(reading.received_at).as_secs();
             Some((&known.member, theirs.checked_signed_diff(self.unix_time?.as_unix())?))
         })
     }
@@ -46,4 +46,4 @@ impl Machine {
 /// The longest round trip that yields a reading.
 const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
 /// How long a reading is used. A node probes 1,200 members in this time.
-const READING_LIFETIME: Duration = Duration::from_mins(5);
+const SAMPLE_LIFETIME: Duration = Duration::from_mins(5);

@@ -2,7 +2,7 @@
 
 use super::machine::Machine;
 use super::seal::SENDERS_MAX;
-use super::{consult, join, members, probe, rumours, snapshots};
+use super::{join, members, probe, rumors, snapshots, sync};
 
 /// Generates [`CollectionSizes`] from a table. Each row gives a field's docs, its name, its upper
 /// bound, and an expression that reads the current size from `$machine`.
@@ -38,21 +38,21 @@ macro_rules! held {
 
 held! { node:
     /// Member records, including those of dead members.
-    members <= members::MEMBERS_MAX, node.members.known.len();
+    members <= members::MEMBERS_MAX, node.members.entries.len();
     /// Members in the `Dead` or `Left` state.
-    gone <= members::GONE_MAX, node.members.gone.len();
+    gone <= members::DEPARTED_MAX, node.members.departed.len();
     /// Tombstones: the last records of node IDs that were removed from the member table.
     floors <= members::TOMBSTONES_MAX, node.members.tombstones.len();
     /// Membership updates queued for dissemination.
-    rumours <= rumours::RUMOURS_MAX, node.rumours.all.len();
+    rumours <= rumors::RUMORS_MAX, node.rumors.all.len();
     /// Replicas of other nodes' endpoint logs.
     replicas <= members::MEMBERS_MAX, node.replicas.all.len();
     /// Snapshot fetches in progress.
-    fetches <= snapshots::FETCHES, node.replicas.fetches.len();
+    fetches <= snapshots::FETCHES_MAX, node.replicas.fetches.len();
     /// Snapshot fetches that are queued because of the limit on concurrent fetches.
-    waiting <= members::MEMBERS_MAX, node.replicas.waiting.len();
+    waiting <= members::MEMBERS_MAX, node.replicas.queued_fetches.len();
     /// Sync requests in flight.
-    consults <= consult::SYNCS_MAX, node.syncs.len();
+    consults <= sync::SYNCS_MAX, node.syncs.len();
     /// Probes in progress.
     probes <= probe::PROBES_MAX, node.probes.active.len();
     /// Entries in the round-robin probe order.
@@ -67,13 +67,14 @@ held! { node:
     /// Dead members queued for a ping because another node reports them alive.
     doubtful <= join::DISPUTED_MAX, node.join.disputed_deaths.len();
     /// Endpoint logs whose new entries or new sequence numbers are queued for dissemination.
-    news <= 2 * (members::MEMBERS_MAX + 1), node.spread.unpushed.len() + node.spread.heads.len();
+    news <= 2 * (members::MEMBERS_MAX + 1),
+        node.dissemination.unpushed.len() + node.dissemination.heads.len();
     /// Senders that have an anti-replay window.
-    senders <= SENDERS_MAX, node.seal.as_ref().map_or(0, |seal| seal.senders.all.len());
+    senders <= SENDERS_MAX, node.cipher.as_ref().map_or(0, |seal| seal.replay_windows.all.len());
     /// Timers: nine for the whole node, plus one for each probe, relayed ping, sync request and
     /// member.
     timers
-        <= 9 + probe::PROBES_MAX + probe::RELAYS_MAX + consult::SYNCS_MAX + members::MEMBERS_MAX,
+        <= 9 + probe::PROBES_MAX + probe::RELAYS_MAX + sync::SYNCS_MAX + members::MEMBERS_MAX,
         node.timers.len();
 }
 

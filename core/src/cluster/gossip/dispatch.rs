@@ -17,7 +17,7 @@ pub(super) struct Source {
     pub(super) addr: Option<SocketAddr>,
     /// `false` if the datagram was encrypted for any node, rather than for this node's instance ID.
     /// Such a datagram may be a replay of one that was sent before this node restarted.
-    pub(super) ours: bool,
+    pub(super) is_for_this_instance: bool,
 }
 
 /// Batches messages for one node, either into datagrams that are sent as they fill up or into a
@@ -31,11 +31,11 @@ pub(super) struct PacketBuilder {
     addr: Option<SocketAddr>,
     bytes: BytesMut,
     /// The maximum size of one packet, in bytes.
-    max: usize,
+    max_bytes: usize,
     /// The size of the packet header, in bytes.
     start: usize,
     /// The number of additional datagrams that this builder may send.
-    pub(super) left: usize,
+    pub(super) datagrams_remaining: usize,
     /// The number of further responses in this packet that may scan the whole membership table.
     /// This limits the CPU time that one incoming packet can cost.
     pub(super) scans_left: u8,
@@ -44,7 +44,7 @@ pub(super) struct PacketBuilder {
 impl PacketBuilder {
     /// Returns the number of free bytes in the current packet.
     pub(super) fn capacity(&self) -> usize {
-        self.max.saturating_sub(self.bytes.len())
+        self.max_bytes.saturating_sub(self.bytes.len())
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -56,8 +56,12 @@ impl PacketBuilder {
     }
 
     /// Returns the number of free bytes in the current packet and all additional datagrams.
-    pub(super) fn budget(&self) -> usize {
-        let more = if self.is_datagram() { self.left.saturating_mul(self.max) } else { 0 };
+    pub(super) fn remaining_bytes(&self) -> usize {
+        let more = if self.is_datagram() {
+            self.datagrams_remaining.saturating_mul(self.max_bytes)
+        } else {
+            0
+        };
         self.capacity().saturating_add(more)
     }
 
@@ -69,25 +73,25 @@ impl PacketBuilder {
 impl Machine {
     pub(super) fn handle_datagram(&mut self, from: SocketAddr, bytes: Bytes) {
         let length = bytes.len();
-        let Some((bytes, ours)) = self.unseal(from, bytes) else { return };
-        let opened = if self.seal.is_some() {
+        let Some((bytes, is_for_this_instance)) = self.decrypt(from, bytes) else { return };
+        let opened = if self.cipher.is_some() {
             self.parse_decrypted(&bytes)
         } else {
             self.parse_packet(&bytes)
         };
         let Some((instance, messages)) = opened else { return };
-        self.counts.received += 1;
-        self.counts.received_bytes += to_u64(length);
-        let source = Source { instance, addr: Some(from), ours };
-        let mut reply = self.packet(instance, Some(from));
+        self.counters.received += 1;
+        self.counters.received_bytes += to_u64(length);
+        let source = Source { instance, addr: Some(from), is_for_this_instance };
+        let mut reply = self.start_packet(instance, Some(from));
         if self.members.get(instance).is_some_and(|known| known.member.addr == from) {
             self.probes.record_sender(instance);
         } else {
             // The source address may be spoofed, so reply with at most one datagram to limit
             // amplification.
-            reply.left = 0;
+            reply.datagrams_remaining = 0;
         }
-        let clock = messages.clock().filter(|_| ours);
+        let clock = messages.clock().filter(|_| is_for_this_instance);
         let clock = clock
             .and_then(|(seq, unix_time)| Some((self.probes.sent_at(seq, instance)?, unix_time)));
         self.handle_messages(source, messages, &mut reply);
@@ -100,18 +104,18 @@ impl Machine {
 
     /// Decrypts a datagram if the cluster has keys. Returns the plaintext, and whether the datagram
     /// was encrypted for this node's instance ID rather than for any node.
-    fn unseal(&mut self, from: SocketAddr, bytes: Bytes) -> Option<(Bytes, bool)> {
-        let Some(seal) = &mut self.seal else { return Some((bytes, true)) };
+    fn decrypt(&mut self, from: SocketAddr, bytes: Bytes) -> Option<(Bytes, bool)> {
+        let Some(seal) = &mut self.cipher else { return Some((bytes, true)) };
         match seal.open(&bytes) {
             Ok(Opened { bytes, ours }) => Some((bytes, ours)),
             Err(DecryptError::Replayed) => {
-                self.counts.replayed += 1;
+                self.counters.replayed += 1;
                 None
             }
             Err(DecryptError::Strange { anyone }) => {
-                self.counts.unopened += 1;
-                if anyone && self.unopened.admit(self.now(), QUIET).is_some() {
-                    self.act(Action::Unopened(from));
+                self.counters.unopened += 1;
+                if anyone && self.decrypt_failure_throttle.admit(self.now(), QUIET).is_some() {
+                    self.push_action(Action::Unopened(from));
                 }
                 None
             }
@@ -121,10 +125,10 @@ impl Machine {
     /// Parses a decrypted datagram into its sender and messages. Drops this node's own datagrams.
     fn parse_decrypted<'b>(&mut self, bytes: &'b [u8]) -> Option<(InstanceId, Messages<'b>)> {
         let Ok((from, messages)) = wire::inside(bytes) else {
-            self.counts.malformed += 1;
+            self.counters.malformed += 1;
             return None;
         };
-        (from != self.me.boot).then_some((from, messages))
+        (from != self.local_member.boot).then_some((from, messages))
     }
 
     /// Parses an unencrypted packet into its sender and messages. Drops packets of other clusters.
@@ -134,14 +138,14 @@ impl Machine {
     ) -> Option<(InstanceId, Messages<'b>)> {
         match wire::open(bytes) {
             Ok((envelope, _)) if envelope.cluster != self.settings.cluster => {
-                self.counts.strange += 1;
+                self.counters.strange += 1;
                 None
             }
             // Ignore this node's own packet if it is reflected back.
-            Ok((envelope, _)) if envelope.from == self.me.boot => None,
+            Ok((envelope, _)) if envelope.from == self.local_member.boot => None,
             Ok((envelope, messages)) => Some((envelope.from, messages)),
             Err(_) => {
-                self.counts.malformed += 1;
+                self.counters.malformed += 1;
                 None
             }
         }
@@ -162,7 +166,7 @@ impl Machine {
             }
             match message {
                 Ok(message) => self.handle_message(from, message, reply),
-                Err(_) => self.counts.malformed += 1,
+                Err(_) => self.counters.malformed += 1,
             }
         }
     }
@@ -172,8 +176,8 @@ impl Machine {
         // a restart. Accept only messages that are safe to replay: a `Ping`, or a claim about this
         // node's state, which this node can refute.
         let harmless = matches!(message, Message::Ping { .. })
-            || matches!(&message, Message::Standing(claim) if claim.boot == self.me.boot);
-        if !from.ours && !harmless {
+            || matches!(&message, Message::Standing(claim) if claim.boot == self.local_member.boot);
+        if !from.is_for_this_instance && !harmless {
             return;
         }
         match message {
@@ -186,7 +190,7 @@ impl Machine {
             Message::Relay { seq, target, addr } => self.handle_ping_req(from, seq, target, addr),
             Message::Nack { seq } => self.handle_nack(from, seq),
             Message::Member(member) if member.generation > self.max_generation() => {
-                self.counts.malformed += 1;
+                self.counters.malformed += 1;
             }
             Message::Member(member) => self.handle_member(from, &member, reply),
             Message::Standing(update) => self.handle_state_update(from, update, reply),
@@ -215,7 +219,7 @@ impl Machine {
     /// The limit grows with uptime. A node that finds a higher generation under its own node ID
     /// adopts that generation plus one, which a fixed limit could reject.
     pub(super) fn max_generation(&self) -> u64 {
-        let up = self.now().since(self.booted).as_millis();
+        let up = self.now().since(self.started_at).as_millis();
         let up = u64::try_from(up).unwrap_or(u64::MAX);
         let now = self.settings.generation.max(EARLIEST_CLOCK).saturating_add(up);
         now.saturating_add(CLOCK_SKEW_MAX).min(COUNTER_MAX - 2)
@@ -229,10 +233,10 @@ impl Machine {
         reply: &mut PacketBuilder,
     ) {
         self.start_with_clock(reply, seq);
-        let ours = target == self.me.boot;
+        let ours = target == self.local_member.boot;
         let known = self.members.get(from.instance).is_some();
         if !ours || !known {
-            self.append(reply, &Message::Member(self.me.clone()));
+            self.append(reply, &Message::Member(self.local_member.clone()));
         }
         if ours || target == InstanceId(0) {
             self.append(reply, &Message::Ack { seq });
@@ -245,7 +249,8 @@ impl Machine {
     fn handle_member_request(&mut self, instance: InstanceId, reply: &mut PacketBuilder) {
         let known = self.members.get(instance).map(|known| &known.member);
         let live = known.filter(|member| member.state.is_live());
-        let member = if instance == self.me.boot { Some(&self.me) } else { live };
+        let member =
+            if instance == self.local_member.boot { Some(&self.local_member) } else { live };
         if let Some(member) = member.cloned() {
             self.append(reply, &Message::Member(member));
         }
@@ -253,22 +258,36 @@ impl Machine {
 
     /// Starts a packet for the node `to`. The packet is sent as UDP datagrams if `addr` is given,
     /// and otherwise becomes the body of a sync request or response.
-    pub(super) fn packet(&mut self, to: InstanceId, addr: Option<SocketAddr>) -> PacketBuilder {
+    pub(super) fn start_packet(
+        &mut self,
+        to: InstanceId,
+        addr: Option<SocketAddr>,
+    ) -> PacketBuilder {
         let mut bytes = BytesMut::with_capacity(PACKET_BYTES);
-        let sealed = self.seal.is_some() && addr.is_some();
+        let sealed = self.cipher.is_some() && addr.is_some();
         if sealed {
-            wire::put_inside(self.me.boot, &mut bytes);
+            wire::put_inside(self.local_member.boot, &mut bytes);
         } else {
-            Envelope { cluster: &self.settings.cluster, from: self.me.boot }.put(&mut bytes);
+            Envelope { cluster: &self.settings.cluster, from: self.local_member.boot }
+                .put(&mut bytes);
         }
-        let max = match addr {
+        let max_bytes = match addr {
             Some(_) if sealed => DATAGRAM_MAX - seal::OVERHEAD,
             Some(_) => DATAGRAM_MAX,
             None => super::CONSULT_MAX,
         };
-        let (recipient, start, left, scans_left) =
+        let (recipient, start, datagrams_remaining, scans_left) =
             (to, bytes.len(), REPLY_DATAGRAMS, FULL_SCANS_PER_PACKET);
-        PacketBuilder { to, recipient, addr, bytes, max, start, left, scans_left }
+        PacketBuilder {
+            to,
+            recipient,
+            addr,
+            bytes,
+            max_bytes,
+            start,
+            datagrams_remaining,
+            scans_left,
+        }
     }
 
     /// Adds this node's wall-clock time to a reply that has no messages yet.
@@ -280,7 +299,7 @@ impl Machine {
 
     /// Sends `messages` to one node over UDP.
     pub(super) fn send_messages(&mut self, to: InstanceId, addr: SocketAddr, messages: &[Message]) {
-        let mut packet = self.packet(to, Some(addr));
+        let mut packet = self.start_packet(to, Some(addr));
         for message in messages {
             self.append(&mut packet, message);
         }
@@ -292,20 +311,20 @@ impl Machine {
     pub(super) fn append(&mut self, packet: &mut PacketBuilder, message: &Message) {
         let before = packet.bytes.len();
         message.put(&mut packet.bytes);
-        if packet.bytes.len() <= packet.max {
+        if packet.bytes.len() <= packet.max_bytes {
             return;
         }
         let Some(addr) = packet.addr else { return packet.bytes.truncate(before) };
         let tail = packet.bytes.split_off(before);
-        if before == packet.start || packet.left == 0 {
+        if before == packet.start || packet.datagrams_remaining == 0 {
             return;
         }
-        packet.left -= 1;
+        packet.datagrams_remaining -= 1;
         let mut next = BytesMut::from(packet.bytes.get(..packet.start).unwrap_or_default());
         next.extend_from_slice(&tail);
         let full = core::mem::replace(&mut packet.bytes, next);
         self.send_datagram(addr, packet.recipient, full);
-        if packet.bytes.len() > packet.max {
+        if packet.bytes.len() > packet.max_bytes {
             packet.bytes.truncate(packet.start);
         }
     }
@@ -332,7 +351,7 @@ impl Machine {
     pub(super) fn piggyback_updates(&mut self, packet: &mut PacketBuilder) {
         let stored = self.members.record_of_instance(packet.to);
         if let Some(stored) = stored.filter(|stored| stored.state >= State::Suspect) {
-            let (instance, by) = (packet.to, self.me.boot);
+            let (instance, by) = (packet.to, self.local_member.boot);
             let claim = StateUpdate {
                 boot: instance,
                 incarnation: stored.incarnation,
@@ -341,31 +360,31 @@ impl Machine {
             };
             let before = packet.bytes.len();
             Message::Standing(claim).put(&mut packet.bytes);
-            if packet.bytes.len() > packet.max {
+            if packet.bytes.len() > packet.max_bytes {
                 packet.bytes.truncate(before);
             }
         }
-        if self.members.is_live(packet.to) && !self.rumours.is_empty() {
-            let (times, capacity) = (self.retransmit_limit(), packet.capacity().min(RUMOURS_BYTES));
-            self.rumours.piggyback(self.clock.now(), &mut packet.bytes, capacity, times);
+        if self.members.is_live(packet.to) && !self.rumors.is_empty() {
+            let (times, capacity) = (self.retransmit_limit(), packet.capacity().min(RUMORS_BYTES));
+            self.rumors.piggyback(self.clock.now(), &mut packet.bytes, capacity, times);
         }
     }
 
     fn send_datagram(&mut self, to: SocketAddr, recipient: InstanceId, bytes: BytesMut) {
-        let bytes = match &mut self.seal {
+        let bytes = match &mut self.cipher {
             Some(seal) => seal.seal(recipient, &bytes),
             None => bytes.freeze(),
         };
-        self.counts.sent += 1;
-        self.counts.sent_bytes += to_u64(bytes.len());
-        self.act(Action::Datagram { to, bytes });
+        self.counters.sent += 1;
+        self.counters.sent_bytes += to_u64(bytes.len());
+        self.push_action(Action::Datagram { to, bytes });
     }
 
     /// Returns how many times each update is transmitted. The count grows with the logarithm of the
     /// cluster size (SWIM, section 4.1) and is at least eight. With four transmissions among nine
     /// nodes, one update in a hundred would miss a node.
     pub(super) fn retransmit_limit(&self) -> u64 {
-        4 * super::scale::decimal_digits(self.size()).max(2)
+        4 * super::log10::decimal_digits(self.cluster_size()).max(2)
     }
 }
 
@@ -387,4 +406,4 @@ const REPLY_DATAGRAMS: usize = 16;
 const FULL_SCANS_PER_PACKET: u8 = 2;
 /// The maximum bytes of membership updates that are piggybacked on a packet. This is enough for the
 /// largest `Member` message.
-const RUMOURS_BYTES: usize = 660;
+const RUMORS_BYTES: usize = 660;

@@ -11,18 +11,18 @@ use bytes::{BufMut, BytesMut};
 use core::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Chainable methods that append message fields to a buffer.
-pub(super) trait Put: BufMut + Sized {
-    fn byte(&mut self, byte: u8) -> &mut Self {
+pub(super) trait PutFields: BufMut + Sized {
+    fn put_byte(&mut self, byte: u8) -> &mut Self {
         self.put_u8(byte);
         self
     }
 
-    fn long(&mut self, long: u64) -> &mut Self {
+    fn put_fixed_u64(&mut self, long: u64) -> &mut Self {
         self.put_u64(long);
         self
     }
 
-    fn number(&mut self, number: u64) -> &mut Self {
+    fn put_varint(&mut self, number: u64) -> &mut Self {
         varint::put(self, number);
         self
     }
@@ -34,33 +34,35 @@ pub(super) trait Put: BufMut + Sized {
 
     fn address(&mut self, addr: &SocketAddr) -> &mut Self {
         match addr.ip() {
-            IpAddr::V4(ip) => self.byte(4).put_slice(&ip.octets()),
-            IpAddr::V6(ip) => self.byte(6).put_slice(&ip.octets()),
+            IpAddr::V4(ip) => self.put_byte(4).put_slice(&ip.octets()),
+            IpAddr::V6(ip) => self.put_byte(6).put_slice(&ip.octets()),
         }
         self.put_u16(addr.port());
         self
     }
 
-    fn member(&mut self, member: &Member) -> &mut Self {
-        self.long(member.boot.0).number(member.generation).number(member.incarnation);
-        self.byte(member.state.byte()).address(&member.addr);
-        self.byte(member.versions.0).byte(member.versions.1).text(member.id.as_str());
-        member.notes.iter().fold(self, |out, (key, value)| out.byte(*key).text(value))
+    fn put_member(&mut self, member: &Member) -> &mut Self {
+        self.put_fixed_u64(member.boot.0)
+            .put_varint(member.generation)
+            .put_varint(member.incarnation);
+        self.put_byte(member.state.byte()).address(&member.addr);
+        self.put_byte(member.versions.0).put_byte(member.versions.1).text(member.id.as_str());
+        member.notes.iter().fold(self, |out, (key, value)| out.put_byte(*key).text(value))
     }
 
-    fn ops(&mut self, ops: &[Op]) -> &mut Self {
-        ops.iter().fold(self, |out, op| out.byte(op.weight).text(op.endpoint.as_str()))
+    fn put_ops(&mut self, ops: &[Op]) -> &mut Self {
+        ops.iter().fold(self, |out, op| out.put_byte(op.weight).text(op.endpoint.as_str()))
     }
 }
 
-impl Put for BytesMut {}
+impl PutFields for BytesMut {}
 
-pub(super) fn long(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
+pub(super) fn read_fixed_u64(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
     Ok(u64::from_be_bytes(from.read_array()?))
 }
 
 pub(super) fn instance_id_or_any(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
-    long(from).map(InstanceId)
+    read_fixed_u64(from).map(InstanceId)
 }
 
 pub(super) fn instance_id(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed> {
@@ -69,7 +71,7 @@ pub(super) fn instance_id(from: &mut Cursor<'_>) -> Result<InstanceId, Malformed
 }
 
 /// Reads a monotonic counter, and rejects values so large that incrementing could overflow.
-pub(super) fn counter(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
+pub(super) fn read_counter(from: &mut Cursor<'_>) -> Result<u64, Malformed> {
     let number = from.read_varint()?;
     if number < COUNTER_MAX { Ok(number) } else { Err(Malformed) }
 }
@@ -92,11 +94,11 @@ pub(super) fn address(from: &mut Cursor<'_>) -> Result<SocketAddr, Malformed> {
     Ok(SocketAddr::new(ip, port))
 }
 
-pub(super) fn member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
+pub(super) fn read_member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
     let mut member = Member {
         boot: instance_id(from)?,
-        generation: counter(from)?,
-        incarnation: counter(from)?,
+        generation: read_counter(from)?,
+        incarnation: read_counter(from)?,
         state: state(from)?,
         addr: address(from)?,
         versions: (from.read_u8()?, from.read_u8()?),
@@ -114,7 +116,7 @@ pub(super) fn member(from: &mut Cursor<'_>) -> Result<Member, Malformed> {
     Ok(member)
 }
 
-pub(super) fn ops(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
+pub(super) fn read_ops(from: &mut Cursor<'_>) -> Result<Vec<Op>, Malformed> {
     let mut ops = Vec::new();
     while !from.is_empty() {
         let weight = from.read_u8()?;

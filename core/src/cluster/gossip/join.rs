@@ -1,12 +1,12 @@
 //! Seed discovery, partition healing, duplicate node ID detection, and graceful leave.
 
 use super::catch_up::Stage;
-use super::consult::SyncPurpose;
 use super::dispatch::{PacketBuilder, Source};
-use super::machine::{Action, Key, Machine};
+use super::machine::{Action, Machine, TimerKey};
 use super::member::{Member, State};
 use super::members::random_index;
 use super::probe::PingPurpose;
+use super::sync::SyncPurpose;
 use super::wire::Message;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -18,7 +18,7 @@ pub(super) struct Join {
     pub(super) stage: Stage,
     /// The liveness check of another process that has this node's ID. If that process is alive, its
     /// record takes precedence and this node must exit.
-    duplicate: Option<DuplicateCheck>,
+    duplicate_check: Option<DuplicateCheck>,
     /// Whether another live process with this node's ID was confirmed. This node must then exit,
     /// and starts no more duplicate checks.
     superseded: bool,
@@ -34,18 +34,18 @@ struct DuplicateCheck {
     generation: u64,
     addr: SocketAddr,
     /// The number of remaining attempts to contact the process that has this node's ID.
-    left: u8,
+    attempts_remaining: u8,
 }
 
 /// The progress of this node's leave announcement.
 #[derive(Debug)]
 struct Leaving {
-    until: crate::basics::time::Instant,
+    deadline: crate::basics::time::Instant,
     /// The selected nodes that have not yet acknowledged the leave announcement.
-    to: Vec<InstanceId>,
+    unacknowledged: Vec<InstanceId>,
     /// The number of times that the leave announcement was sent.
     attempts: u8,
-    over: bool,
+    is_finished: bool,
 }
 
 impl Machine {
@@ -56,7 +56,7 @@ impl Machine {
 
     /// Returns `true` once this node has finished leaving the cluster.
     pub(super) const fn has_left(&self) -> bool {
-        matches!(self.join.leaving, Some(Leaving { over: true, .. }))
+        matches!(self.join.leaving, Some(Leaving { is_finished: true, .. }))
     }
 
     /// Replaces the seed addresses and pings the new ones. A node without seeds starts a new
@@ -65,17 +65,17 @@ impl Machine {
         seeds.truncate(SEEDS_MAX);
         let old = core::mem::replace(&mut self.join.seeds, seeds);
         if self.join.seeds.is_empty() && matches!(self.join.stage, Stage::Searching(_)) {
-            return self.ready(true);
+            return self.mark_ready(true);
         }
         let new: Vec<_> = self.unjoined_seeds().into_iter().filter(|s| !old.contains(s)).collect();
         for seed in new {
-            self.ping(InstanceId(0), seed, PingPurpose::Contact);
+            self.ping(InstanceId(0), seed, PingPurpose::Discovery);
         }
     }
 
     /// Periodically pings a seed address and a node that is recorded as dead, so that a partitioned
     /// cluster merges again.
-    pub(super) fn contact(&mut self) {
+    pub(super) fn ping_seeds_and_dead(&mut self) {
         self.members.reap(self.clock.now(), self.settings.pace.gone);
         let alone = self.members.live.is_empty();
         // Retry soon while this node is not ready. The seed list may still be empty then, because
@@ -84,21 +84,21 @@ impl Machine {
         let span = self.settings.pace.contact;
         // Add jitter, so that nodes that start together do not retry in lockstep.
         let next = if soon { span.min(JOIN_RETRY) } else { span / 2 + self.jitter(span) };
-        self.after(Key::Contact, next);
+        self.set_timer_after(TimerKey::Discovery, next);
         let seeds = self.unjoined_seeds();
         // While no peer is known, ping several seeds at once, as any of them may be the only one
         // up.
         let count = if alone { SEEDS_AT_ONCE.min(seeds.len()) } else { 1 };
         let at = random_index(&mut self.rng, seeds.len());
         for seed in seeds.iter().cycle().skip(at).take(count) {
-            self.ping(InstanceId(0), *seed, PingPurpose::Contact);
+            self.ping(InstanceId(0), *seed, PingPurpose::Discovery);
         }
         if let Some(seed) = seeds.get(at) {
             self.identify_over_tcp(*seed);
         }
         if let Some(known) = self.members.random_dead(&mut self.rng) {
             let (addr, instance) = (known.member.addr, known.member.boot);
-            self.ping(instance, addr, PingPurpose::Contact);
+            self.ping(instance, addr, PingPurpose::Discovery);
             self.ping_over_tcp(instance, addr);
         }
         self.retry_join();
@@ -107,7 +107,7 @@ impl Machine {
     /// Returns the seed addresses that belong neither to this node nor to a live member.
     fn unjoined_seeds(&self) -> Vec<SocketAddr> {
         let live = |addr: &SocketAddr| {
-            *addr == self.me.addr
+            *addr == self.local_member.addr
                 || self.members.live_members().any(|known| known.member.addr == *addr)
         };
         self.join.seeds.iter().filter(|seed| !live(seed)).copied().collect()
@@ -129,7 +129,7 @@ impl Machine {
         for _ in 0..DISPUTED_PER_ROUND {
             let Some((instance, addr)) = self.join.disputed_deaths.pop_front() else { break };
             if !self.members.is_live(instance) {
-                self.ping(instance, addr, PingPurpose::Contact);
+                self.ping(instance, addr, PingPurpose::Discovery);
             }
         }
         !self.join.disputed_deaths.is_empty()
@@ -138,12 +138,12 @@ impl Machine {
     /// Handles the response to a ping that was sent to discover a node. If the responder is another
     /// process with this node's ID, reports the conflict. Otherwise tries to join the cluster
     /// through the responder.
-    pub(super) fn handle_contact_ack(&mut self, from: Source) {
+    pub(super) fn handle_discovery_ack(&mut self, from: Source) {
         let is_duplicate = |duplicate: &mut DuplicateCheck| duplicate.instance == from.instance;
-        if let Some(duplicate) = self.join.duplicate.take_if(is_duplicate) {
-            self.timers.forget(Key::DuplicateCheck);
+        if let Some(duplicate) = self.join.duplicate_check.take_if(is_duplicate) {
+            self.timers.forget(TimerKey::DuplicateCheck);
             self.join.superseded = true;
-            return self.act(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
+            return self.push_action(Action::Namesake(from.addr.unwrap_or(duplicate.addr)));
         }
         self.join_through(from);
     }
@@ -157,53 +157,57 @@ impl Machine {
         reply: &mut PacketBuilder,
     ) {
         let (instance, generation, addr) = (member.boot, member.generation, member.addr);
-        if (generation, instance) > (self.me.generation, self.me.boot) {
-            if self.join.duplicate.is_none() && !self.join.superseded {
-                self.join.duplicate =
-                    Some(DuplicateCheck { instance, generation, addr, left: DUPLICATE_ATTEMPTS });
+        if (generation, instance) > (self.local_member.generation, self.local_member.boot) {
+            if self.join.duplicate_check.is_none() && !self.join.superseded {
+                self.join.duplicate_check = Some(DuplicateCheck {
+                    instance,
+                    generation,
+                    addr,
+                    attempts_remaining: DUPLICATE_ATTEMPTS,
+                });
                 self.ping_duplicate();
             }
         } else if from.instance == instance {
             // The other process is alive, but this node's record takes precedence. Send it this
             // node's record, so that it exits.
-            self.append(reply, &Message::Member(self.me.clone()));
+            self.append(reply, &Message::Member(self.local_member.clone()));
         }
     }
 
     fn ping_duplicate(&mut self) {
-        let Some(duplicate) = &mut self.join.duplicate else { return };
-        duplicate.left = duplicate.left.saturating_sub(1);
+        let Some(duplicate) = &mut self.join.duplicate_check else { return };
+        duplicate.attempts_remaining = duplicate.attempts_remaining.saturating_sub(1);
         let (addr, instance) = (duplicate.addr, duplicate.instance);
-        self.ping(instance, addr, PingPurpose::Contact);
+        self.ping(instance, addr, PingPurpose::Discovery);
         self.identify_over_tcp(addr);
-        self.after(Key::DuplicateCheck, DUPLICATE_INTERVAL);
+        self.set_timer_after(TimerKey::DuplicateCheck, DUPLICATE_INTERVAL);
     }
 
     /// Pings the process that has this node's ID again, because it has not responded. After the
     /// last attempt, takes over the node ID by raising this node's generation (its advertised start
     /// time).
     pub(super) fn step_duplicate_check(&mut self) {
-        let Some(duplicate) = &self.join.duplicate else { return };
-        if duplicate.left > 0 {
+        let Some(duplicate) = &self.join.duplicate_check else { return };
+        if duplicate.attempts_remaining > 0 {
             return self.ping_duplicate();
         }
         // The other process never responded, so it was an earlier run of this node. Its start time
         // is higher only because the clock has moved backward since.
         let generation = duplicate.generation;
-        self.join.duplicate = None;
-        if generation >= self.me.generation {
+        self.join.duplicate_check = None;
+        if generation >= self.local_member.generation {
             // Peers accept the incremented generation, because their upper limit grows with time.
             // See `max_generation`.
-            self.me.generation = generation.saturating_add(1);
+            self.local_member.generation = generation.saturating_add(1);
             self.broadcast_self();
         }
     }
 
     /// Announces to the cluster that this node is draining.
     pub(super) fn drain(&mut self) {
-        if self.me.state == State::Alive {
-            self.me.state = State::Leaving;
-            self.raise_incarnation(self.me.incarnation);
+        if self.local_member.state == State::Alive {
+            self.local_member.state = State::Leaving;
+            self.raise_incarnation(self.local_member.incarnation);
             self.broadcast_self();
         }
     }
@@ -213,24 +217,25 @@ impl Machine {
         if self.join.leaving.is_some() {
             return;
         }
-        self.me.state = State::Left;
-        self.raise_incarnation(self.me.incarnation);
+        self.local_member.state = State::Left;
+        self.raise_incarnation(self.local_member.incarnation);
         self.broadcast_self();
-        let to = self.members.sample(&mut self.rng, LEAVE_ACKS, |_| true);
-        let until = self.now() + self.settings.pace.leave;
-        self.join.leaving = Some(Leaving { until, to, attempts: 0, over: false });
+        let unacknowledged = self.members.sample(&mut self.rng, LEAVE_ACKS, |_| true);
+        let deadline = self.now() + self.settings.pace.leave;
+        self.join.leaving =
+            Some(Leaving { deadline, unacknowledged, attempts: 0, is_finished: false });
         self.announce_leave();
     }
 
     pub(super) fn announce_leave(&mut self) {
         let now = self.now();
         let Some(leaving) = &mut self.join.leaving else { return };
-        if leaving.to.is_empty() || leaving.until <= now {
-            leaving.over = true;
+        if leaving.unacknowledged.is_empty() || leaving.deadline <= now {
+            leaving.is_finished = true;
             return self.actions.push_back(Action::Left);
         }
         leaving.attempts = leaving.attempts.saturating_add(1);
-        let (attempts, to) = (leaving.attempts, leaving.to.clone());
+        let (attempts, to) = (leaving.attempts, leaving.unacknowledged.clone());
         for instance in to {
             let Some(known) = self.members.get(instance) else { continue };
             let (addr, tcp_only) = (known.member.addr, known.is_tcp_only());
@@ -239,19 +244,19 @@ impl Machine {
             }
             // Also send the announcement over TCP, in case UDP is blocked.
             if attempts == if tcp_only { 1 } else { LEAVE_TCP_ATTEMPT } {
-                let mut packet = self.packet(instance, None);
-                self.append(&mut packet, &Message::Member(self.me.clone()));
+                let mut packet = self.start_packet(instance, None);
+                self.append(&mut packet, &Message::Member(self.local_member.clone()));
                 self.send_sync(packet, SyncPurpose::Leave);
             }
         }
-        self.after(Key::Leave, LEAVE_INTERVAL);
+        self.set_timer_after(TimerKey::Leave, LEAVE_INTERVAL);
     }
 
     /// Records that a member acknowledged this node's leave announcement.
     pub(super) fn handle_leave_ack(&mut self, instance: InstanceId) {
         let Some(leaving) = &mut self.join.leaving else { return };
-        leaving.to.retain(|to| *to != instance);
-        if leaving.to.is_empty() {
+        leaving.unacknowledged.retain(|to| *to != instance);
+        if leaving.unacknowledged.is_empty() {
             self.announce_leave();
         }
     }

@@ -2,15 +2,15 @@
 
 use super::directory::{LogWriter, Op, Replica, RingLimits};
 use super::dispatch::GENERATION_MAX;
+use super::dissemination::Dissemination;
 use super::join::{JOIN_RETRY, Join};
 use super::member::{METADATA_BYTES_MAX, METADATA_MAX, Member, State};
 use super::members::Members;
 use super::probe::Probes;
 use super::replicas::Replicas;
-use super::rumours::Rumours;
+use super::rumors::Rumors;
 use super::seal::Seal;
 use super::settings::{Settings, Timing};
-use super::spread::Spread;
 use super::wire::{CLUSTER_MAX, VERSION};
 use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
@@ -197,9 +197,9 @@ pub struct Counts {
 
 /// Identifies a gossip timer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Key {
+pub(super) enum TimerKey {
     /// Starts the next periodic probe.
-    Period,
+    ProtocolPeriod,
     /// Advances the probe of a member: another ping, indirect probing, or failure.
     Probe(InstanceId),
     /// Times out a ping that was sent on behalf of another member.
@@ -213,12 +213,12 @@ pub(super) enum Key {
     /// Commits debounced endpoint changes to this node's log.
     Commit,
     /// Starts an anti-entropy comparison.
-    Compare,
+    AntiEntropy,
     /// Pings a seed address and a node that is recorded as dead, to join the cluster or heal a
     /// partition.
-    Contact,
+    Discovery,
     /// Times out the initial sync.
-    Ready,
+    InitialSyncTimeout,
     /// Times out a sync request.
     SyncTimeout(QueryId),
     /// Retries or ends the liveness check of another process that has this node's ID.
@@ -235,27 +235,27 @@ pub(super) enum Key {
 pub struct Machine {
     pub(super) settings: Settings,
     /// Datagram encryption, or `None` if the cluster has no keys.
-    pub(super) seal: Option<Seal>,
+    pub(super) cipher: Option<Seal>,
     /// Rate-limits the reports of datagrams that failed decryption.
-    pub(super) unopened: Throttle,
-    pub(super) me: Member,
+    pub(super) decrypt_failure_throttle: Throttle,
+    pub(super) local_member: Member,
     pub(super) rng: Rng,
     pub(super) clock: Monotonic,
     /// The wall-clock time, which is only compared with that of other members.
     pub(super) unix_time: Option<crate::basics::unix_time::UnixTime>,
-    pub(super) timers: TimerQueue<Key>,
+    pub(super) timers: TimerQueue<TimerKey>,
     pub(super) actions: VecDeque<Action>,
-    pub(super) counts: Counts,
+    pub(super) counters: Counts,
     pub(super) members: Members,
     /// Lifeguard's local health multiplier, from 0 (healthy) to [`HEALTH_MAX`]. A higher value
     /// means that this node may itself be slow, and lengthens its probe timeouts.
-    pub(super) health: u32,
+    pub(super) local_health: u32,
     pub(super) probes: Probes,
-    pub(super) rumours: Rumours,
-    pub(super) own: LogWriter,
+    pub(super) rumors: Rumors,
+    pub(super) local_log: LogWriter,
     pub(super) replicas: Replicas,
-    pub(super) spread: Spread,
-    pub(super) syncs: SortedMap<QueryId, super::consult::PendingSync>,
+    pub(super) dissemination: Dissemination,
+    pub(super) syncs: SortedMap<QueryId, super::sync::PendingSync>,
     pub(super) last_sync_id: u64,
     pub(super) join: Join,
     /// The cached anti-entropy digest, or `None` if the state changed since it was computed.
@@ -266,7 +266,7 @@ pub struct Machine {
     /// whole membership table. Used to rate-limit such responses.
     pub(super) full_scans: u32,
     /// When this state machine was created.
-    pub(super) booted: Instant,
+    pub(super) started_at: Instant,
 }
 
 impl Machine {
@@ -292,7 +292,7 @@ impl Machine {
         let addr = settings.addr;
         let real = addr.port() != 0 && !addr.ip().is_unspecified() && !addr.ip().is_multicast();
         assert!(real, "the advertised address {addr} must have a unicast IP and a nonzero port");
-        let me = Member {
+        let local_member = Member {
             boot: settings.boot,
             generation: settings.generation,
             incarnation: 0,
@@ -304,42 +304,42 @@ impl Machine {
         };
         let Settings { keys, cluster, boot: instance, .. } = &settings;
         let mut machine = Self {
-            seal: Seal::new(keys, cluster, *instance, seed),
-            unopened: Throttle::default(),
-            me,
+            cipher: Seal::new(keys, cluster, *instance, seed),
+            decrypt_failure_throttle: Throttle::default(),
+            local_member,
             rng: seed.fork("gossip").into_rng(),
             clock: Monotonic::starting_at(now),
             unix_time: None,
             timers: TimerQueue::new(),
             actions: VecDeque::new(),
-            counts: Counts::default(),
+            counters: Counts::default(),
             members: Members::default(),
-            health: 0,
+            local_health: 0,
             probes: Probes::default(),
-            rumours: Rumours::default(),
-            own: LogWriter::new(RingLimits::default()),
+            rumors: Rumors::default(),
+            local_log: LogWriter::new(RingLimits::default()),
             replicas: Replicas::default(),
-            spread: Spread::new(now),
+            dissemination: Dissemination::new(now),
             syncs: SortedMap::new(),
             last_sync_id: 0,
             join: Join::default(),
             digest: None,
             last_full_sync: now,
             full_scans: 0,
-            booted: now,
+            started_at: now,
             settings,
         };
         let Timing { contact, catch_up, .. } = machine.settings.pace;
         // Add jitter, so that nodes that start together do not contact seeds in lockstep.
         let part = machine.jitter(contact.min(JOIN_RETRY));
-        machine.after(Key::Contact, part);
-        machine.after(Key::Ready, catch_up);
+        machine.set_timer_after(TimerKey::Discovery, part);
+        machine.set_timer_after(TimerKey::InitialSyncTimeout, catch_up);
         machine
     }
 
     /// Replaces the keys that encrypt datagrams. Encryption is never turned on or off.
     pub(crate) fn set_keys(&mut self, keys: super::Keyring) {
-        if let Some(seal) = &mut self.seal {
+        if let Some(seal) = &mut self.cipher {
             seal.set_keys(keys);
         }
     }
@@ -355,84 +355,88 @@ impl Machine {
     }
 
     /// Sets the timer `key` to fire after `span`.
-    pub(super) fn after(&mut self, key: Key, span: Duration) {
-        self.at(key, self.now() + span);
+    pub(super) fn set_timer_after(&mut self, key: TimerKey, span: Duration) {
+        self.set_timer_at(key, self.now() + span);
     }
 
     /// Sets the timer `key` to fire at `at`, or now if `at` has passed. A deadline in the past
     /// would be mistaken for a stall of this node.
-    pub(super) fn at(&mut self, key: Key, at: Instant) {
+    pub(super) fn set_timer_at(&mut self, key: TimerKey, at: Instant) {
         self.timers.schedule(key, Some(at.max(self.now())));
     }
 
     /// Queues an action, unless this node has already left the cluster.
-    pub(super) fn act(&mut self, action: Action) {
+    pub(super) fn push_action(&mut self, action: Action) {
         if !self.has_left() {
             self.actions.push_back(action);
         }
     }
 
     /// Returns the number of live members, including this node.
-    pub(super) fn size(&self) -> usize {
+    pub(super) fn cluster_size(&self) -> usize {
         self.members.live.len() + 1
     }
 
     /// Returns this node's own member record.
     pub fn me(&self) -> &Member {
-        &self.me
+        &self.local_member
     }
 
     /// Returns the records of all other known members, including dead ones.
     pub fn members(&self) -> impl Iterator<Item = &Member> {
-        self.members.known.values().map(|known| &known.member)
+        self.members.entries.values().map(|known| &known.member)
     }
 
     /// Returns the member record that has the highest precedence for a node ID. It may be the
     /// tombstone of a removed member. Incoming records without a higher precedence are ignored.
     #[doc(hidden)]
     pub fn last_of(&self, id: &super::NodeId) -> Option<&Member> {
-        self.members.last_of(id)
+        self.members.latest_record(id)
     }
 
     /// Returns this node's replica of the endpoints that the node with the ID `instance` serves.
     /// For this node's own instance ID, returns its own log.
     #[doc(hidden)]
     pub fn directory(&self, instance: InstanceId) -> Option<&Replica> {
-        if instance == self.me.boot { Some(self.own.log()) } else { self.replicas.get(instance) }
+        if instance == self.local_member.boot {
+            Some(self.local_log.log())
+        } else {
+            self.replicas.get(instance)
+        }
     }
 
     /// Returns the cumulative gossip counters.
     pub fn counts(&self) -> Counts {
-        self.counts
+        self.counters
     }
 
     /// Returns Lifeguard's local health multiplier, from 0 (healthy) to 8. A higher value means
     /// that this node may itself be slow, so it waits longer before it suspects other members.
     pub fn health(&self) -> u32 {
-        self.health
+        self.local_health
     }
 
-    fn fire(&mut self, key: Key) {
+    fn on_timer(&mut self, key: TimerKey) {
         match key {
-            Key::Period => self.next_probe(),
-            Key::Probe(instance) => self.step_probe(instance),
-            Key::Relay(seq) => self.expire_ping_req(seq),
-            Key::Suspicion(instance) => self.expire_suspicion(instance),
-            Key::Round => self.round(),
-            Key::Push => self.push(),
-            Key::Commit => self.commit(),
-            Key::Compare => self.compare(),
-            Key::Contact => self.contact(),
-            Key::Ready => self.expire_initial_sync(),
-            Key::SyncTimeout(ask) => self.handle_sync_response(ask, None),
-            Key::DuplicateCheck => self.step_duplicate_check(),
-            Key::Leave => self.announce_leave(),
+            TimerKey::ProtocolPeriod => self.next_probe(),
+            TimerKey::Probe(instance) => self.step_probe(instance),
+            TimerKey::Relay(seq) => self.expire_ping_req(seq),
+            TimerKey::Suspicion(instance) => self.expire_suspicion(instance),
+            TimerKey::Round => self.run_round(),
+            TimerKey::Push => self.push(),
+            TimerKey::Commit => self.commit(),
+            TimerKey::AntiEntropy => self.start_anti_entropy(),
+            TimerKey::Discovery => self.ping_seeds_and_dead(),
+            TimerKey::InitialSyncTimeout => self.expire_initial_sync(),
+            TimerKey::SyncTimeout(ask) => self.handle_sync_response(ask, None),
+            TimerKey::DuplicateCheck => self.step_duplicate_check(),
+            TimerKey::Leave => self.announce_leave(),
         }
     }
 
     /// Fires all expired timers. If this node woke up late, first cancels its probes, so that its
     /// own stall does not make other members suspect.
-    fn wake(&mut self, now: Instant) {
+    fn fire_expired_timers(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         if self.has_left() {
             return;
@@ -442,7 +446,7 @@ impl Machine {
             self.handle_stall(late);
         }
         while let Some(key) = self.timers.pop(now).filter(|_| !self.has_left()) {
-            self.fire(key);
+            self.on_timer(key);
         }
     }
 }
@@ -452,7 +456,7 @@ impl crate::Machine for Machine {
     type Action = Action;
 
     fn handle(&mut self, now: Instant, input: Input) {
-        self.wake(now);
+        self.fire_expired_timers(now);
         if self.has_left() {
             return;
         }
@@ -469,7 +473,7 @@ impl crate::Machine for Machine {
     }
 
     fn tick(&mut self, now: Instant) {
-        self.wake(now);
+        self.fire_expired_timers(now);
     }
 
     fn poll(&mut self) -> Option<Action> {

@@ -16,13 +16,13 @@ use crate::basics::varint::{to_u64, to_usize};
 /// the tombstone are ignored, so that a stale message cannot resurrect the member.
 #[derive(Default, Debug)]
 pub(super) struct Members {
-    pub(super) known: Table<Known>,
+    pub(super) entries: Table<MemberEntry>,
     /// The current instance ID of each node ID.
-    names: SortedMap<NodeId, InstanceId>,
+    instance_by_name: SortedMap<NodeId, InstanceId>,
     /// The live members, in arbitrary order.
     pub(super) live: Vec<InstanceId>,
     /// The dead and departed members, oldest first.
-    pub(super) gone: VecDeque<InstanceId>,
+    pub(super) departed: VecDeque<InstanceId>,
     /// The tombstones, by node ID.
     pub(super) tombstones: SortedMap<NodeId, Member>,
     /// An index from a tombstone's instance ID to its node ID.
@@ -37,25 +37,25 @@ pub(super) struct Members {
 
 /// An entry in the membership table: a member's record and this node's local data about it.
 #[derive(Debug)]
-pub(super) struct Known {
+pub(super) struct MemberEntry {
     pub(super) member: Member,
     /// The suspicion timer, while the member is `Suspect`.
     pub(super) suspicion: Option<Box<Suspicion>>,
     /// The smoothed round-trip time.
     pub(super) rtt: Option<Duration>,
     /// The latest reading of the member's wall clock.
-    pub(super) clock: Option<super::clocks::Reading>,
+    pub(super) clock: Option<super::clocks::ClockSample>,
     /// The number of consecutive probes that succeeded over TCP but not over UDP.
     pub(super) udp_misses: u32,
     /// When the member entered its current state.
-    pub(super) since: Instant,
+    pub(super) state_changed_at: Instant,
     /// The value of the table's change counter when this member last changed.
-    pub(super) changed: u64,
+    pub(super) change_serial: u64,
     /// The member's index in the list of live members, or `None` if it is not live.
-    at: Option<usize>,
+    live_index: Option<usize>,
 }
 
-impl Known {
+impl MemberEntry {
     /// Returns `true` if the member appears to be reachable only over TCP, not over UDP.
     pub(super) const fn is_tcp_only(&self) -> bool {
         self.udp_misses >= TCP_ONLY_AFTER
@@ -70,40 +70,40 @@ impl Members {
         let instance = member.boot;
         // A process never changes its node ID, so reject a record that pairs a known instance ID
         // with another node ID.
-        let renamed = self.known.get(instance).is_some_and(|known| known.member.id != member.id);
+        let renamed = self.entries.get(instance).is_some_and(|known| known.member.id != member.id);
         if renamed
             || self.stored_record(member).is_some_and(|stored| stored.rank() >= member.rank())
         {
             return (false, None);
         }
-        let old = self.names.get(&member.id).filter(|old| **old != instance);
-        let old = old.and_then(|old| self.known.get(*old)).map(|known| known.member.clone());
+        let old = self.instance_by_name.get(&member.id).filter(|old| **old != instance);
+        let old = old.and_then(|old| self.entries.get(*old)).map(|known| known.member.clone());
         if let Some(old) = &old {
             self.drop_record(old.boot);
         }
         let replaced = old.filter(|old| old.state.is_live());
-        if !self.known.contains(instance) {
+        if !self.entries.contains(instance) {
             if !member.state.is_live() {
                 // Store only a tombstone for an unknown member that is already dead or has left.
                 self.add_tombstone(member.clone());
                 return (false, replaced);
             }
-            if self.known.len() >= MEMBERS_MAX {
-                let Some(oldest) = self.gone.front().copied() else { return (false, replaced) };
+            if self.entries.len() >= MEMBERS_MAX {
+                let Some(oldest) = self.departed.front().copied() else { return (false, replaced) };
                 self.drop_record(oldest);
             }
-            self.names.insert(member.id.clone(), instance);
-            let known = Known {
+            self.instance_by_name.insert(member.id.clone(), instance);
+            let known = MemberEntry {
                 member: member.clone(),
                 suspicion: None,
                 rtt: None,
                 clock: None,
                 udp_misses: 0,
-                since: now,
-                changed: 0,
-                at: None,
+                state_changed_at: now,
+                change_serial: 0,
+                live_index: None,
             };
-            self.known.insert(instance, known);
+            self.entries.insert(instance, known);
         }
         self.update_record(now, member.clone());
         (true, replaced)
@@ -118,7 +118,7 @@ impl Members {
         incarnation: u64,
         state: State,
     ) -> Option<State> {
-        let member = &self.known.get(instance)?.member;
+        let member = &self.entries.get(instance)?.member;
         let before = member.state;
         if (incarnation, state) <= (member.incarnation, before) {
             return None;
@@ -130,28 +130,28 @@ impl Members {
     /// Replaces the record of a known member, and updates the lists of live and dead members.
     fn update_record(&mut self, now: Instant, member: Member) {
         let (instance, state) = (member.boot, member.state);
-        let Some(known) = self.known.get_mut(instance) else { return };
+        let Some(known) = self.entries.get_mut(instance) else { return };
         let before = core::mem::replace(&mut known.member, member).state;
         self.serial += 1;
-        known.changed = self.serial;
+        known.change_serial = self.serial;
         if state != State::Suspect {
             known.suspicion = None;
         }
         if state != before {
-            known.since = now;
+            known.state_changed_at = now;
         }
         self.suspects += usize::from(state == State::Suspect);
         self.suspects -= usize::from(before == State::Suspect);
-        if state.is_live() && known.at.is_none() {
-            known.at = Some(self.live.len());
+        if state.is_live() && known.live_index.is_none() {
+            known.live_index = Some(self.live.len());
             self.live.push(instance);
-            self.gone.retain(|gone| *gone != instance);
-        } else if !state.is_live() && known.at.is_some() {
+            self.departed.retain(|gone| *gone != instance);
+        } else if !state.is_live() && known.live_index.is_some() {
             self.remove_from_live(instance);
-            self.gone.push_back(instance);
+            self.departed.push_back(instance);
         }
-        if self.gone.len() > GONE_MAX
-            && let Some(oldest) = self.gone.front().copied()
+        if self.departed.len() > DEPARTED_MAX
+            && let Some(oldest) = self.departed.front().copied()
         {
             self.drop_record(oldest);
         }
@@ -159,24 +159,25 @@ impl Members {
 
     /// Removes a member from the list of live members.
     fn remove_from_live(&mut self, instance: InstanceId) {
-        let Some(at) = self.known.get_mut(instance).and_then(|known| known.at.take()) else {
+        let Some(at) = self.entries.get_mut(instance).and_then(|known| known.live_index.take())
+        else {
             return;
         };
         self.live.swap_remove(at);
         if let Some(moved) = self.live.get(at)
-            && let Some(known) = self.known.get_mut(*moved)
+            && let Some(known) = self.entries.get_mut(*moved)
         {
-            known.at = Some(at);
+            known.live_index = Some(at);
         }
     }
 
     /// Removes a member from the table and leaves a tombstone.
     fn drop_record(&mut self, instance: InstanceId) {
         self.remove_from_live(instance);
-        self.gone.retain(|gone| *gone != instance);
-        let Some(known) = self.known.remove(instance) else { return };
+        self.departed.retain(|gone| *gone != instance);
+        let Some(known) = self.entries.remove(instance) else { return };
         self.suspects -= usize::from(known.member.state == State::Suspect);
-        self.names.remove(&known.member.id);
+        self.instance_by_name.remove(&known.member.id);
         self.add_tombstone(known.member);
     }
 
@@ -197,9 +198,9 @@ impl Members {
     }
 
     /// Returns the record that has the highest precedence for a node ID. It may be a tombstone.
-    pub(super) fn last_of(&self, id: &NodeId) -> Option<&Member> {
+    pub(super) fn latest_record(&self, id: &NodeId) -> Option<&Member> {
         // A record in the table always outranks the tombstone of its node ID.
-        let known = self.names.get(id).and_then(|instance| self.known.get(*instance));
+        let known = self.instance_by_name.get(id).and_then(|instance| self.entries.get(*instance));
         known.map(|known| &known.member).or_else(|| self.tombstones.get(id))
     }
 
@@ -208,58 +209,58 @@ impl Members {
     pub(super) fn stored_record(&self, claim: &Member) -> Option<&Member> {
         // Fast path: most messages are about a member that is already in the table, and a lookup by
         // instance ID is cheaper than one by node ID.
-        let known = self.known.get(claim.boot).filter(|known| known.member.id == claim.id);
-        known.map(|known| &known.member).or_else(|| self.last_of(&claim.id))
+        let known = self.entries.get(claim.boot).filter(|known| known.member.id == claim.id);
+        known.map(|known| &known.member).or_else(|| self.latest_record(&claim.id))
     }
 
     /// Returns the latest record with the given instance ID. It may be a tombstone.
     pub(super) fn record_of_instance(&self, instance: InstanceId) -> Option<&Member> {
-        let known = self.known.get(instance).map(|known| &known.member);
+        let known = self.entries.get(instance).map(|known| &known.member);
         known.or_else(|| self.tombstones.get(self.tombstone_ids.get(&instance)?))
     }
 
     /// Replaces the records of long-dead and departed members with tombstones. `kept` is how long
     /// such records are retained.
     pub(super) fn reap(&mut self, now: Instant, kept: Duration) {
-        while let Some(oldest) = self.gone.front().copied()
-            && self.known.get(oldest).is_none_or(|known| known.since + kept <= now)
+        while let Some(oldest) = self.departed.front().copied()
+            && self.entries.get(oldest).is_none_or(|known| known.state_changed_at + kept <= now)
         {
             self.drop_record(oldest);
         }
     }
 
-    pub(super) fn get(&self, instance: InstanceId) -> Option<&Known> {
-        self.known.get(instance)
+    pub(super) fn get(&self, instance: InstanceId) -> Option<&MemberEntry> {
+        self.entries.get(instance)
     }
 
     /// Returns `true` if the member with the ID `instance` is live.
     pub(super) fn is_live(&self, instance: InstanceId) -> bool {
-        self.known.get(instance).is_some_and(|known| known.member.state.is_live())
+        self.entries.get(instance).is_some_and(|known| known.member.state.is_live())
     }
 
-    pub(super) fn get_mut(&mut self, instance: InstanceId) -> Option<&mut Known> {
-        self.known.get_mut(instance)
+    pub(super) fn get_mut(&mut self, instance: InstanceId) -> Option<&mut MemberEntry> {
+        self.entries.get_mut(instance)
     }
 
     /// Returns an iterator over all members, sorted by node ID.
-    pub(super) fn by_name(&self) -> impl Iterator<Item = &Known> {
-        self.names.values().filter_map(|instance| self.known.get(*instance))
+    pub(super) fn by_name(&self) -> impl Iterator<Item = &MemberEntry> {
+        self.instance_by_name.values().filter_map(|instance| self.entries.get(*instance))
     }
 
     /// Returns an iterator over the live members.
-    pub(super) fn live_members(&self) -> impl Iterator<Item = &Known> {
-        self.live.iter().filter_map(|instance| self.known.get(*instance))
+    pub(super) fn live_members(&self) -> impl Iterator<Item = &MemberEntry> {
+        self.live.iter().filter_map(|instance| self.entries.get(*instance))
     }
 
     /// Returns the number of live members that are not suspected.
-    pub(super) fn unsuspected(&self) -> usize {
+    pub(super) fn unsuspected_count(&self) -> usize {
         self.live.len().saturating_sub(self.suspects)
     }
 
     /// Returns a random member in the `Dead` state. Members that left gracefully are excluded.
-    pub(super) fn random_dead(&self, rng: &mut Rng) -> Option<&Known> {
-        let gone = self.gone.iter().filter_map(|instance| self.known.get(*instance));
-        let dead: Vec<&Known> = gone.filter(|k| k.member.state == State::Dead).collect();
+    pub(super) fn random_dead(&self, rng: &mut Rng) -> Option<&MemberEntry> {
+        let gone = self.departed.iter().filter_map(|instance| self.entries.get(*instance));
+        let dead: Vec<&MemberEntry> = gone.filter(|k| k.member.state == State::Dead).collect();
         dead.get(random_index(rng, dead.len())).copied()
     }
 
@@ -269,7 +270,7 @@ impl Members {
         &self,
         rng: &mut Rng,
         count: usize,
-        fit: impl Fn(&Known) -> bool,
+        fit: impl Fn(&MemberEntry) -> bool,
     ) -> Vec<InstanceId> {
         let mut chosen = Vec::new();
         let bound = self.live.len();
@@ -278,22 +279,27 @@ impl Members {
             if chosen.len() == count || bound == 0 {
                 return chosen;
             }
-            self.add_if_fit(random_index(rng, bound), &mut chosen, &fit);
+            self.add_if_eligible(random_index(rng, bound), &mut chosen, &fit);
         }
         let from = random_index(rng, bound);
         for at in (from..bound).chain(0..from) {
             if chosen.len() == count {
                 break;
             }
-            self.add_if_fit(at, &mut chosen, &fit);
+            self.add_if_eligible(at, &mut chosen, &fit);
         }
         chosen
     }
 
-    fn add_if_fit(&self, at: usize, chosen: &mut Vec<InstanceId>, fit: &impl Fn(&Known) -> bool) {
+    fn add_if_eligible(
+        &self,
+        at: usize,
+        chosen: &mut Vec<InstanceId>,
+        fit: &impl Fn(&MemberEntry) -> bool,
+    ) {
         if let Some(instance) = self.live.get(at)
             && !chosen.contains(instance)
-            && self.known.get(*instance).is_some_and(fit)
+            && self.entries.get(*instance).is_some_and(fit)
         {
             chosen.push(*instance);
         }
@@ -308,7 +314,7 @@ pub(super) fn random_index(rng: &mut Rng, places: usize) -> usize {
 /// The maximum size of the membership table.
 pub(super) const MEMBERS_MAX: usize = 8_192;
 /// The maximum number of dead or departed members in the membership table.
-pub(super) const GONE_MAX: usize = 1_024;
+pub(super) const DEPARTED_MAX: usize = 1_024;
 /// The maximum number of tombstones.
 pub(super) const TOMBSTONES_MAX: usize = 8_192;
 /// The number of consecutive probes that succeed only over TCP before a member is treated as

@@ -90,32 +90,32 @@
 // `probe` (failure detection), `states` (suspicion and refutation), `spread` (dissemination),
 // `compare` (anti-entropy), `replicas` and `snapshots` (log replication), and `join` (joining and
 // leaving). The *head* of a log is the sequence number of its last op.
+mod anti_entropy;
 mod catch_up;
 mod clocks;
 mod collection_sizes;
-mod compare;
-mod consult;
 #[doc(hidden)]
 pub mod directory;
 mod dispatch;
+mod dissemination;
 mod fields;
 mod join;
 mod keys;
+mod log10;
 mod machine;
 mod member;
 mod members;
 mod page;
 mod probe;
 mod replicas;
-mod rumours;
-mod scale;
+mod rumors;
 #[doc(hidden)]
 pub mod seal;
 mod settings;
 mod snapshots;
-mod spread;
 mod states;
 mod suspicion;
+mod sync;
 mod table;
 mod view;
 #[doc(hidden)]

@@ -1,8 +1,8 @@
 //! Failure detection by direct and indirect probes (SWIM, section 4.1; Lifeguard, section IV-A).
 
 use super::dispatch::Source;
-use super::machine::{Key, Machine};
-use super::members::{Known, random_index};
+use super::machine::{Machine, TimerKey};
+use super::members::{MemberEntry, random_index};
 use super::settings::Timing;
 use super::wire::Message;
 use crate::basics::id::{InstanceId, QueryId};
@@ -30,13 +30,13 @@ pub(super) struct Probes {
 /// A probe in progress.
 #[derive(Debug)]
 pub(super) struct Probe {
-    since: Instant,
+    started_at: Instant,
     pings: u32,
     /// When to start indirect probing, or `None` once it has started.
     indirect_at: Option<Instant>,
-    helpers: usize,
+    relay_count: usize,
     nacks: u32,
-    until: Instant,
+    deadline: Instant,
     tcp_ping: Option<QueryId>,
 }
 
@@ -45,7 +45,7 @@ pub(super) struct Probe {
 pub(super) struct PendingPing {
     /// The instance ID of the node that must send the `Ack`. `InstanceId(0)` accepts any sender.
     responder: InstanceId,
-    at: Instant,
+    sent_at: Instant,
     purpose: PingPurpose,
 }
 
@@ -61,7 +61,7 @@ pub(super) enum PingPurpose {
     /// A ping sent on behalf of another member, in response to its ping-req.
     OnBehalf { requester: InstanceId, addr: SocketAddr, seq: u64 },
     /// A discovery ping, which finds out which node is listening at an address.
-    Contact,
+    Discovery,
     /// A ping that carries this node's leave announcement, so that the `Ack` confirms delivery.
     Leave,
 }
@@ -69,7 +69,7 @@ pub(super) enum PingPurpose {
 impl Probe {
     /// Returns when the probe's next ping is due, or `None` if all of its pings have been sent.
     fn next_ping(&self) -> Option<Instant> {
-        (self.pings < PINGS).then(|| self.since + PING_INTERVAL * self.pings)
+        (self.pings < DIRECT_PINGS_MAX).then(|| self.started_at + PING_INTERVAL * self.pings)
     }
 }
 
@@ -85,7 +85,7 @@ impl Probes {
     /// Returns when the ping `seq` was sent, if it still awaits a reply from `responder`.
     pub(super) fn sent_at(&self, seq: u64, responder: InstanceId) -> Option<Instant> {
         let ping = self.pending.get(&seq)?;
-        [responder, InstanceId(0)].contains(&ping.responder).then_some(ping.at)
+        [responder, InstanceId(0)].contains(&ping.responder).then_some(ping.sent_at)
     }
 
     pub(super) fn forget(&mut self, instance: InstanceId) {
@@ -94,16 +94,16 @@ impl Probes {
     }
 
     /// Records an outgoing ping or ping-req and returns its sequence number.
-    fn register(&mut self, at: Instant, responder: InstanceId, purpose: PingPurpose) -> u64 {
+    fn register(&mut self, sent_at: Instant, responder: InstanceId, purpose: PingPurpose) -> u64 {
         // Evict expired and excess entries. Sequence numbers increase, so the oldest entry is
         // first.
         while let Some((_, oldest)) = self.pending.first_key_value()
-            && (oldest.at + PENDING_TTL <= at || self.pending.len() >= PENDING_MAX)
+            && (oldest.sent_at + PENDING_TTL <= sent_at || self.pending.len() >= PENDING_MAX)
         {
             self.pending.pop_first();
         }
         self.serial += 1;
-        self.pending.insert(self.serial, PendingPing { responder, at, purpose });
+        self.pending.insert(self.serial, PendingPing { responder, sent_at, purpose });
         self.serial
     }
 }
@@ -114,7 +114,10 @@ impl Machine {
         if self.members.live.is_empty() {
             return;
         }
-        self.after(Key::Period, self.settings.pace.period * (self.health + 1));
+        self.set_timer_after(
+            TimerKey::ProtocolPeriod,
+            self.settings.pace.period * (self.local_health + 1),
+        );
         // If no live member remains in the current pass, reshuffle and try once more.
         for _ in 0..2 {
             while let Some(instance) = self.probes.order.get(self.probes.next).copied() {
@@ -132,8 +135,8 @@ impl Machine {
     pub(super) fn add_to_round(&mut self, instance: InstanceId) {
         if self.members.live.len() == 1 {
             let Timing { period, compare, .. } = self.settings.pace;
-            self.after(Key::Period, period);
-            self.after(Key::Compare, compare);
+            self.set_timer_after(TimerKey::ProtocolPeriod, period);
+            self.set_timer_after(TimerKey::AntiEntropy, compare);
         }
         let Probes { order, next, .. } = &mut self.probes;
         // Membership churn has filled the probe order with stale entries, so rebuild it.
@@ -150,7 +153,7 @@ impl Machine {
     /// Cancels all probes in progress without suspecting their targets.
     pub(super) fn cancel_probes(&mut self) {
         for instance in core::mem::take(&mut self.probes.active).into_keys() {
-            self.timers.forget(Key::Probe(instance));
+            self.timers.forget(TimerKey::Probe(instance));
         }
     }
 
@@ -170,16 +173,16 @@ impl Machine {
             return;
         }
         let wait = known.rtt.map_or(WAIT_MAX, |rtt| rtt * 4).clamp(WAIT_MIN, WAIT_MAX);
-        let scale = self.health + 1;
+        let scale = self.local_health + 1;
         let span = self.settings.pace.probe.max(wait * 2 + RELAY_WAIT);
         let now = self.now();
         let probe = Probe {
-            since: now,
+            started_at: now,
             pings: 0,
             indirect_at: Some(now + wait * scale),
-            helpers: 0,
+            relay_count: 0,
             nacks: 0,
-            until: now + span * scale,
+            deadline: now + span * scale,
             tcp_ping: None,
         };
         self.probes.active.insert(instance, probe);
@@ -191,15 +194,18 @@ impl Machine {
     pub(super) fn step_probe(&mut self, instance: InstanceId) {
         let now = self.now();
         let Some(probe) = self.probes.active.get_mut(&instance) else { return };
-        if probe.until <= now {
+        if probe.deadline <= now {
             return self.probe_failed(instance);
         }
         let pings = probe.next_ping().is_some_and(|at| at <= now);
         probe.pings += u32::from(pings);
         let start_indirect = probe.indirect_at.take_if(|at| *at <= now).is_some();
-        let due =
-            probe.next_ping().into_iter().chain(probe.indirect_at).fold(probe.until, Instant::min);
-        self.at(Key::Probe(instance), due);
+        let due = probe
+            .next_ping()
+            .into_iter()
+            .chain(probe.indirect_at)
+            .fold(probe.deadline, Instant::min);
+        self.set_timer_at(TimerKey::Probe(instance), due);
         if pings && let Some(known) = self.members.get(instance) {
             let addr = known.member.addr;
             self.ping(instance, addr, PingPurpose::Probe);
@@ -217,15 +223,15 @@ impl Machine {
         purpose: PingPurpose,
     ) -> u64 {
         let seq = self.probes.register(self.clock.now(), target, purpose);
-        let mut packet = self.packet(target, Some(addr));
-        let contact = matches!(purpose, PingPurpose::Contact);
+        let mut packet = self.start_packet(target, Some(addr));
+        let contact = matches!(purpose, PingPurpose::Discovery);
         if contact {
             packet.recipient = InstanceId(0);
         }
         // With encryption, a discovery ping omits this node's record. The ping is encrypted for any
         // node, and receivers ignore records in such datagrams because they may be replays.
-        if matches!(purpose, PingPurpose::Leave) || (contact && self.seal.is_none()) {
-            self.append(&mut packet, &Message::Member(self.me.clone()));
+        if matches!(purpose, PingPurpose::Leave) || (contact && self.cipher.is_none()) {
+            self.append(&mut packet, &Message::Member(self.local_member.clone()));
         }
         self.append(&mut packet, &Message::Ping { seq, target });
         self.send(packet);
@@ -237,7 +243,7 @@ impl Machine {
     fn probe_indirectly(&mut self, target: InstanceId) {
         let Some(known) = self.members.get(target) else { return };
         let addr = known.member.addr;
-        let helpers = self.helpers(target);
+        let helpers = self.select_relays(target);
         for helper in &helpers {
             let Some(known) = self.members.get(*helper) else { continue };
             let to = known.member.addr;
@@ -247,15 +253,15 @@ impl Machine {
         }
         let tcp_ping = self.ping_over_tcp(target, addr);
         if let Some(probe) = self.probes.active.get_mut(&target) {
-            (probe.helpers, probe.tcp_ping) = (helpers.len(), tcp_ping);
+            (probe.relay_count, probe.tcp_ping) = (helpers.len(), tcp_ping);
         }
     }
 
     /// Selects the helpers: the nodes that relay an indirect probe. Prefers nodes that recently
     /// sent a datagram. After an undetected mass failure, random helpers would not respond, and
     /// this node would wrongly conclude that it is unhealthy itself.
-    fn helpers(&mut self, target: InstanceId) -> Vec<InstanceId> {
-        let fit = |known: &Known| {
+    fn select_relays(&mut self, target: InstanceId) -> Vec<InstanceId> {
+        let fit = |known: &MemberEntry| {
             known.member.boot != target
                 && known.member.state.is_live()
                 && !known.is_tcp_only()
@@ -263,10 +269,10 @@ impl Machine {
         };
         let recent_senders = self.probes.recent_senders.iter().copied();
         let fits = recent_senders.filter(|instance| self.members.get(*instance).is_some_and(fit));
-        let mut helpers: Vec<InstanceId> = fits.take(HELPERS).collect();
-        let missing = HELPERS - helpers.len();
+        let mut helpers: Vec<InstanceId> = fits.take(INDIRECT_PROBES).collect();
+        let missing = INDIRECT_PROBES - helpers.len();
         if missing > 0 {
-            let rest = |known: &Known| fit(known) && !helpers.contains(&known.member.boot);
+            let rest = |known: &MemberEntry| fit(known) && !helpers.contains(&known.member.boot);
             let more = self.members.sample(&mut self.rng, missing, rest);
             helpers.extend(more);
         }
@@ -294,7 +300,7 @@ impl Machine {
             PingPurpose::OnBehalf { requester: from.instance, addr: back, seq },
         );
         self.probes.relays.insert(own);
-        self.after(Key::Relay(own), RELAY_WAIT);
+        self.set_timer_after(TimerKey::Relay(own), RELAY_WAIT);
     }
 
     pub(super) fn expire_ping_req(&mut self, own: u64) {
@@ -328,14 +334,16 @@ impl Machine {
         // Sample the RTT only from this node's own direct pings. An indirect probe includes a
         // second round trip, and a ping on behalf of another node may target a node that is unknown
         // here.
-        let direct =
-            matches!(ping.purpose, PingPurpose::Probe | PingPurpose::Contact | PingPurpose::Leave);
+        let direct = matches!(
+            ping.purpose,
+            PingPurpose::Probe | PingPurpose::Discovery | PingPurpose::Leave
+        );
         if direct
             && from.addr.is_some()
             && let Some(known) = self.members.get_mut(from.instance)
         {
             known.udp_misses = 0;
-            let took = self.clock.now().since(ping.at);
+            let took = self.clock.now().since(ping.sent_at);
             known.rtt = Some(known.rtt.map_or(took, |rtt| (rtt * 7 + took) / 8));
         }
         match ping.purpose {
@@ -345,10 +353,10 @@ impl Machine {
             }
             PingPurpose::OnBehalf { requester, addr, seq: theirs } => {
                 self.probes.relays.remove(&seq);
-                self.timers.forget(Key::Relay(seq));
+                self.timers.forget(TimerKey::Relay(seq));
                 self.send_messages(requester, addr, &[Message::Ack { seq: theirs }]);
             }
-            PingPurpose::Contact => self.handle_contact_ack(from),
+            PingPurpose::Discovery => self.handle_discovery_ack(from),
             PingPurpose::Leave => self.handle_leave_ack(from.instance),
         }
     }
@@ -356,7 +364,7 @@ impl Machine {
     /// Completes a successful probe, and decrements Lifeguard's local health multiplier.
     fn probe_succeeded(&mut self, instance: InstanceId) {
         if self.probes.active.remove(&instance).is_some() {
-            self.timers.forget(Key::Probe(instance));
+            self.timers.forget(TimerKey::Probe(instance));
             self.raise_health();
         }
     }
@@ -379,23 +387,23 @@ impl Machine {
         // be dead too.
         if probe.nacks > 0 {
             self.raise_health();
-        } else if probe.helpers > 0 {
+        } else if probe.relay_count > 0 {
             self.lower_health();
         }
         // The target may have restarted, in which case it cannot decrypt pings that are encrypted
         // for its old instance ID. Send a discovery ping, which any node of the cluster can
         // decrypt.
         if let Some(addr) = self.members.get(instance).map(|known| known.member.addr)
-            && self.seal.is_some()
+            && self.cipher.is_some()
         {
-            self.ping(instance, addr, PingPurpose::Contact);
+            self.ping(instance, addr, PingPurpose::Discovery);
         }
         self.suspect(instance);
     }
 }
 
 /// The maximum number of direct pings per probe.
-const PINGS: u32 = 4;
+const DIRECT_PINGS_MAX: u32 = 4;
 /// The interval between the direct pings of one probe.
 const PING_INTERVAL: Duration = Duration::from_millis(100);
 /// The lower bound of the direct ping timeout, after which indirect probing starts.
@@ -403,7 +411,7 @@ const WAIT_MIN: Duration = Duration::from_millis(100);
 /// The upper bound of the direct ping timeout, after which indirect probing starts.
 const WAIT_MAX: Duration = Duration::from_millis(300);
 /// The number of nodes that are asked to ping the target in an indirect probe (SWIM's k).
-const HELPERS: usize = 3;
+const INDIRECT_PROBES: usize = 3;
 /// The number of recent datagram senders that are kept as candidates to relay indirect probes.
 pub(super) const RECENT_SENDERS_MAX: usize = 16;
 /// How long a node that relays an indirect probe waits for the target's `Ack` before it sends the

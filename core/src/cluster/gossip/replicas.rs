@@ -3,8 +3,8 @@
 
 use super::directory::{FetchLimits, Op, Replica, RingLimits};
 use super::dispatch::{PacketBuilder, Source};
-use super::machine::{Action, Key, Machine};
-use super::snapshots::Fetching;
+use super::machine::{Action, Machine, TimerKey};
+use super::snapshots::ActiveFetch;
 use super::table::Table;
 use super::view::Lag;
 use super::wire::Message;
@@ -23,15 +23,15 @@ pub(super) struct Replicas {
     entries_max: usize,
     pub(super) all: Table<Entry>,
     /// The replicas that are behind and whose missing log entries are being requested.
-    behind: SortedSet<InstanceId>,
+    lagging: SortedSet<InstanceId>,
     /// The replicas that are behind but have exhausted their retries. Requests resume when a peer
     /// advertises a higher sequence number for the log again.
-    exhausted: SortedSet<InstanceId>,
+    retries_exhausted: SortedSet<InstanceId>,
     /// The snapshot fetches in progress, by log owner.
-    pub(super) fetches: SortedMap<InstanceId, Fetching>,
+    pub(super) fetches: SortedMap<InstanceId, ActiveFetch>,
     /// The queued snapshot fetches, by log owner. Each value is the node to fetch from and that
     /// node's last sequence number for the log.
-    pub(super) waiting: SortedMap<InstanceId, (InstanceId, u64)>,
+    pub(super) queued_fetches: SortedMap<InstanceId, (InstanceId, u64)>,
 }
 
 #[derive(Debug)]
@@ -41,7 +41,7 @@ pub(super) struct Entry {
     pub(super) request_deadline: Option<Instant>,
     /// The sequence number that the replica must reach: the highest that any peer has advertised
     /// for this log.
-    goal: u64,
+    target_sequence: u64,
     /// The number of retried requests for log entries since the replica last advanced.
     stalled_retries: u32,
     /// The number of retried requests for log entries since the replica was last up to date.
@@ -51,9 +51,16 @@ pub(super) struct Entry {
 impl Default for Replicas {
     fn default() -> Self {
         let entries_max = FetchLimits::ENTRIES;
-        let (behind, exhausted) = (SortedSet::new(), SortedSet::new());
-        let (fetches, waiting) = (SortedMap::new(), SortedMap::new());
-        Self { entries_max, all: Table::default(), behind, exhausted, fetches, waiting }
+        let (lagging, retries_exhausted) = (SortedSet::new(), SortedSet::new());
+        let (fetches, queued_fetches) = (SortedMap::new(), SortedMap::new());
+        Self {
+            entries_max,
+            all: Table::default(),
+            lagging,
+            retries_exhausted,
+            fetches,
+            queued_fetches,
+        }
     }
 }
 
@@ -61,8 +68,13 @@ impl Replicas {
     pub(super) fn add(&mut self, instance: InstanceId) {
         if !self.all.contains(instance) {
             let replica = Replica::new(RingLimits::default());
-            let entry =
-                Entry { replica, request_deadline: None, goal: 0, stalled_retries: 0, retries: 0 };
+            let entry = Entry {
+                replica,
+                request_deadline: None,
+                target_sequence: 0,
+                stalled_retries: 0,
+                retries: 0,
+            };
             self.all.insert(instance, entry);
         }
     }
@@ -71,7 +83,7 @@ impl Replicas {
     /// served.
     pub(super) fn remove(&mut self, instance: InstanceId) -> Vec<Op> {
         self.fetches.remove(&instance);
-        self.waiting.remove(&instance);
+        self.queued_fetches.remove(&instance);
         self.mark_caught_up(instance);
         let Some(entry) = self.all.remove(instance) else { return Vec::new() };
         let state = entry.replica.into_state();
@@ -84,26 +96,27 @@ impl Replicas {
 
     /// Marks a replica as no longer behind.
     fn mark_caught_up(&mut self, instance: InstanceId) {
-        self.behind.remove(&instance);
-        self.exhausted.remove(&instance);
+        self.lagging.remove(&instance);
+        self.retries_exhausted.remove(&instance);
     }
 
     /// Marks a replica that has exhausted its retries as up to date. Called when the log's owner
     /// confirms the replica's sequence number, which proves that the higher number advertised
     /// earlier was wrong.
-    pub(super) fn settle(&mut self, instance: InstanceId) {
-        if self.exhausted.remove(&instance)
+    pub(super) fn clear_exhausted(&mut self, instance: InstanceId) {
+        if self.retries_exhausted.remove(&instance)
             && let Some(entry) = self.all.get_mut(instance)
         {
-            entry.goal = entry.replica.head();
+            entry.target_sequence = entry.replica.head();
         }
     }
 
     /// Returns the known replication lag over all replicas.
     pub(super) fn lag(&self) -> Lag {
-        let behind = self.behind.iter().chain(&self.exhausted);
+        let behind = self.lagging.iter().chain(&self.retries_exhausted);
         let behind = behind.filter_map(|instance| self.all.get(*instance));
-        let missing = behind.map(|entry| entry.goal.saturating_sub(entry.replica.head()));
+        let missing =
+            behind.map(|entry| entry.target_sequence.saturating_sub(entry.replica.head()));
         missing.filter(|ops| *ops > 0).fold(Lag::default(), |lag, ops| Lag {
             logs: lag.logs + 1,
             ops: lag.ops.saturating_add(ops),
@@ -113,7 +126,7 @@ impl Replicas {
     /// Clears the deadlines of outstanding requests for log entries, so that the requests can be
     /// retried immediately.
     pub(super) fn clear_request_deadlines(&mut self) {
-        for instance in &self.behind {
+        for instance in &self.lagging {
             if let Some(entry) = self.all.get_mut(*instance) {
                 entry.request_deadline = None;
             }
@@ -122,14 +135,14 @@ impl Replicas {
 
     /// Returns a request for the missing log entries (`Want`) of each replica that is behind. Skips
     /// replicas that already have an outstanding request or a snapshot fetch.
-    pub(super) fn missing(&mut self, now: Instant, within: Duration) -> Vec<Message> {
-        let (fetches, waiting, all) = (&self.fetches, &self.waiting, &mut self.all);
+    pub(super) fn missing_ops_requests(&mut self, now: Instant, within: Duration) -> Vec<Message> {
+        let (fetches, waiting, all) = (&self.fetches, &self.queued_fetches, &mut self.all);
         let ops = |instance: &&InstanceId| {
             !fetches.contains_key(*instance) && !waiting.contains_key(*instance)
         };
         let ask =
             |instance: &InstanceId| all.get_mut(*instance)?.request_ops(now, *instance, within);
-        self.behind.iter().filter(ops).filter_map(ask).collect()
+        self.lagging.iter().filter(ops).filter_map(ask).collect()
     }
 
     /// Returns the sequence number of the last entry in the replica of a node's endpoint log.
@@ -171,7 +184,7 @@ impl Machine {
         let before = entry.replica.head();
         let mut changes = Vec::new();
         if entry.replica.apply(first, ops, &mut changes).is_err() {
-            return self.want(instance, first, reply);
+            return self.request_up_to(instance, first, reply);
         }
         if entry.replica.head() > before {
             // The replica advanced, so the next request for log entries may be sent immediately.
@@ -191,28 +204,33 @@ impl Machine {
     /// entries and reports the changed endpoints.
     pub(super) fn replica_advanced(&mut self, instance: InstanceId, before: u64, changes: Vec<Op>) {
         if let Some(entry) = self.replicas.all.get_mut(instance)
-            && entry.replica.head() >= entry.goal
+            && entry.replica.head() >= entry.target_sequence
         {
             entry.retries = 0;
             self.replicas.mark_caught_up(instance);
         }
         self.digest = None;
-        self.spread_ops(instance, before);
+        self.disseminate_ops(instance, before);
         if !changes.is_empty() {
-            self.act(Action::Serves { boot: instance, changes });
+            self.push_action(Action::Serves { boot: instance, changes });
         }
         self.check_ready();
     }
 
     /// Records that a peer has an endpoint log up to sequence number `goal`, and requests the
     /// missing entries unless a request is already outstanding.
-    pub(super) fn want(&mut self, instance: InstanceId, goal: u64, reply: &mut PacketBuilder) {
+    pub(super) fn request_up_to(
+        &mut self,
+        instance: InstanceId,
+        goal: u64,
+        reply: &mut PacketBuilder,
+    ) {
         let now = self.clock.now();
         let within = self.ops_timeout(reply.to);
         let Some(entry) = self.replicas.all.get_mut(instance) else { return };
-        entry.goal = entry.goal.max(goal);
-        self.replicas.exhausted.remove(&instance);
-        self.replicas.behind.insert(instance);
+        entry.target_sequence = entry.target_sequence.max(goal);
+        self.replicas.retries_exhausted.remove(&instance);
+        self.replicas.lagging.insert(instance);
         if let Some(message) = entry.request_ops(now, instance, within) {
             self.append(reply, &message);
         }
@@ -223,7 +241,7 @@ impl Machine {
     /// within fixed bounds.
     pub(super) fn ops_timeout(&self, from: InstanceId) -> Duration {
         let rtt = self.members.get(from).and_then(|known| known.rtt);
-        rtt.map_or(WANT_MAX, |rtt| rtt * 4).clamp(WANT_MIN, WANT_MAX)
+        rtt.map_or(OPS_TIMEOUT_MAX, |rtt| rtt * 4).clamp(OPS_TIMEOUT_MIN, OPS_TIMEOUT_MAX)
     }
 
     /// Sends timed-out requests for log entries again, to a random node. Returns `true` if any
@@ -234,10 +252,11 @@ impl Machine {
         else {
             // No node is reachable over UDP. Anti-entropy over TCP will request the missing log
             // entries instead.
-            return !self.replicas.behind.is_empty();
+            return !self.replicas.lagging.is_empty();
         };
         let within = self.ops_timeout(to);
-        let behind: Vec<InstanceId> = self.replicas.behind.iter().take(WANTS).copied().collect();
+        let behind: Vec<InstanceId> =
+            self.replicas.lagging.iter().take(OPS_REQUESTS_PER_ROUND).copied().collect();
         let mut wants = Vec::new();
         for instance in behind {
             let Some(entry) = self.replicas.all.get_mut(instance) else { continue };
@@ -248,8 +267,8 @@ impl Machine {
                 // Stop retrying, even if the log has grown meanwhile. The advertised sequence
                 // number may have been wrong. If it was correct, a peer will advertise it again.
                 (entry.stalled_retries, entry.retries) = (0, 0);
-                self.replicas.behind.remove(&instance);
-                self.replicas.exhausted.insert(instance);
+                self.replicas.lagging.remove(&instance);
+                self.replicas.retries_exhausted.insert(instance);
             }
             wants.extend(want);
         }
@@ -259,7 +278,7 @@ impl Machine {
             let addr = known.member.addr;
             self.send_messages(to, addr, &wants);
         }
-        !self.replicas.behind.is_empty()
+        !self.replicas.lagging.is_empty()
     }
 
     pub(super) fn handle_ops_request(
@@ -268,7 +287,7 @@ impl Machine {
         after: u64,
         reply: &mut PacketBuilder,
     ) {
-        for message in self.ops_after(instance, after, reply.budget()) {
+        for message in self.ops_after(instance, after, reply.remaining_bytes()) {
             self.append(reply, &message);
         }
     }
@@ -303,29 +322,32 @@ impl Machine {
     }
 
     pub(super) fn serve(&mut self, endpoint: &EndpointId, upstreams: u32) {
-        self.own.set(endpoint, upstreams);
-        if self.own.pending() > 0 {
-            self.at(Key::Commit, self.spread.committed + self.settings.pace.debounce);
+        self.local_log.set(endpoint, upstreams);
+        if self.local_log.pending() > 0 {
+            self.set_timer_at(
+                TimerKey::Commit,
+                self.dissemination.last_commit_at + self.settings.pace.debounce,
+            );
         }
     }
 
     /// Commits pending local endpoint changes to this node's log and disseminates the new log
     /// entries.
     pub(super) fn commit(&mut self) {
-        self.spread.committed = self.now();
-        let ops = self.own.commit();
+        self.dissemination.last_commit_at = self.now();
+        let ops = self.local_log.commit();
         if !ops.is_empty() {
             self.digest = None;
-            self.spread_ops(self.me.boot, ops.start.saturating_sub(1));
+            self.disseminate_ops(self.local_member.boot, ops.start.saturating_sub(1));
         }
     }
 }
 
 /// The lower bound of the timeout for a request for log entries. Within the bounds, the timeout is
 /// four round-trip times.
-const WANT_MIN: Duration = Duration::from_millis(50);
+const OPS_TIMEOUT_MIN: Duration = Duration::from_millis(50);
 /// The upper bound of the timeout for a request for log entries.
-const WANT_MAX: Duration = Duration::from_millis(200);
+const OPS_TIMEOUT_MAX: Duration = Duration::from_millis(200);
 /// The maximum number of consecutive retries of a request for log entries while the replica does
 /// not advance.
 const STALLED_RETRIES_MAX: u32 = 16;
@@ -333,7 +355,7 @@ const STALLED_RETRIES_MAX: u32 = 16;
 /// transfer all log entries that a peer retains.
 const RETRIES_MAX: u32 = 64;
 /// The maximum number of logs whose missing entries are requested again in one gossip round.
-const WANTS: usize = 64;
+const OPS_REQUESTS_PER_ROUND: usize = 64;
 /// The maximum bytes of log entries in one `Ops` message.
 const OPS_BYTES: usize = 1_000;
 
@@ -358,13 +380,13 @@ mod tests {
         let mut machine = Machine::new(Instant::ZERO, settings, &Seed::from_u64(1));
         machine.replicas.entries_max = 10;
         let (instance, id) = (InstanceId(2), NodeId::parse(b"node-2").unwrap());
-        machine.merge_member(&Member { boot: instance, id, ..machine.me.clone() });
+        machine.merge_member(&Member { boot: instance, id, ..machine.local_member.clone() });
         for first in 1..100 {
-            let mut reply = machine.packet(instance, None);
+            let mut reply = machine.start_packet(instance, None);
             let endpoint = alloc::format!("endpoint-{first}").parse().unwrap();
             let ops = alloc::vec![Op { endpoint, weight: 1 }];
             machine.handle_ops(
-                Source { instance, addr: None, ours: true },
+                Source { instance, addr: None, is_for_this_instance: true },
                 instance,
                 first,
                 ops,

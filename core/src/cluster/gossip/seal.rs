@@ -3,7 +3,7 @@
 //! `spec/gossip.md` defines the format. The only randomness is a 16-byte nonce prefix that each
 //! node instance derives from its seed. A counter after the prefix makes every nonce unique.
 
-use super::fields::Put as _;
+use super::fields::PutFields as _;
 use super::keys::Keyring;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -16,7 +16,7 @@ use chacha20poly1305::{KeyInit as _, XChaCha20Poly1305, XNonce};
 pub use crate::compat::aliases::Unopened;
 
 /// The number of bytes that encryption adds to a datagram.
-pub const OVERHEAD: usize = 2 + PREFIX + COUNTER + TAG;
+pub const OVERHEAD: usize = 2 + NONCE_PREFIX_BYTES + NONCE_COUNTER_BYTES + TAG_BYTES;
 
 /// The first byte of an encrypted datagram.
 pub const SEALED: u8 = 2;
@@ -25,13 +25,13 @@ pub const SEALED: u8 = 2;
 #[derive(Debug)]
 #[doc(alias("Cipher", "encryption"))]
 pub struct Seal {
-    ring: Keyring,
+    keyring: Keyring,
     cluster: String,
-    me: InstanceId,
+    local_instance: InstanceId,
     /// The nonce of the last datagram sent: a random prefix that is generated at startup, followed
     /// by a counter.
     nonce: Nonce,
-    pub(super) senders: Senders,
+    pub(super) replay_windows: ReplayWindows,
 }
 
 /// A decrypted datagram.
@@ -60,25 +60,36 @@ pub enum DecryptError {
 }
 
 impl Seal {
-    /// Creates the encryption state for the node with instance ID `me` in the named cluster.
-    /// Returns `None` if the keyring is empty.
-    pub fn new(ring: &Keyring, cluster: &str, me: InstanceId, seed: &Seed) -> Option<Self> {
-        if ring.is_empty() {
+    /// Creates the encryption state for the node with instance ID `local_instance` in the named
+    /// cluster. Returns `None` if the keyring is empty.
+    pub fn new(
+        keyring: &Keyring,
+        cluster: &str,
+        local_instance: InstanceId,
+        seed: &Seed,
+    ) -> Option<Self> {
+        if keyring.is_empty() {
             return None;
         }
         let mut rng = seed.fork("seal").into_rng();
-        let mut nonce = [0; PREFIX + COUNTER];
-        for chunk in nonce.chunks_exact_mut(8).take(PREFIX / 8) {
+        let mut nonce = [0; NONCE_PREFIX_BYTES + NONCE_COUNTER_BYTES];
+        for chunk in nonce.chunks_exact_mut(8).take(NONCE_PREFIX_BYTES / 8) {
             chunk.copy_from_slice(&rng.next_u64().to_be_bytes());
         }
-        let (ring, cluster) = (ring.clone(), String::from(cluster));
-        Some(Self { ring, cluster, me, nonce, senders: Senders::default() })
+        let (keyring, cluster) = (keyring.clone(), String::from(cluster));
+        Some(Self {
+            keyring,
+            cluster,
+            local_instance,
+            nonce,
+            replay_windows: ReplayWindows::default(),
+        })
     }
 
     /// Replaces the keys, unless `keyring` is empty. The nonce and the replay protection continue.
     pub(super) fn set_keys(&mut self, keyring: Keyring) {
         if !keyring.is_empty() {
-            self.ring = keyring;
+            self.keyring = keyring;
         }
     }
 
@@ -86,17 +97,17 @@ impl Seal {
     /// `to` is `InstanceId(0)`, any node of the cluster can decrypt the datagram.
     pub fn seal(&mut self, to: InstanceId, inside: &[u8]) -> Bytes {
         // At one datagram per nanosecond, the counter lasts for more than 500 years.
-        let count = counter(&self.nonce).saturating_add(1);
+        let count = nonce_counter(&self.nonce).saturating_add(1);
         *self.nonce.last_chunk_mut().expect("the nonce ends with the counter") =
             count.to_be_bytes();
-        let key = self.ring.first().expect("the keyring is not empty");
+        let key = self.keyring.first().expect("the keyring is not empty");
         let target = u8::from(to != InstanceId(0));
-        let aad = &self.associated(target, to);
+        let aad = &self.associated_data(target, to);
         let sealed = XChaCha20Poly1305::new(&(*key.bytes()).into())
             .encrypt(&XNonce::from(self.nonce), Payload { msg: inside, aad })
             .expect("a datagram is far below the cipher's size limit");
         let mut out = BytesMut::with_capacity(sealed.len() + OVERHEAD);
-        out.byte(SEALED).byte(target).extend_from_slice(&self.nonce);
+        out.put_byte(SEALED).put_byte(target).extend_from_slice(&self.nonce);
         out.extend_from_slice(&sealed);
         out.freeze()
     }
@@ -104,67 +115,71 @@ impl Seal {
     /// Decrypts a datagram, trying each key in the keyring, and rejects replays.
     pub fn open(&mut self, datagram: &[u8]) -> Result<Opened, DecryptError> {
         let strange = DecryptError::Strange { anyone: !datagram.starts_with(&[SEALED, 1]) };
-        let (target, nonce, sealed) = parts(datagram).ok_or(strange)?;
-        let (prefix, count) = (sender(&nonce), counter(&nonce));
-        if !self.senders.is_new(prefix, count) {
+        let (target, nonce, sealed) = split_datagram(datagram).ok_or(strange)?;
+        let (prefix, count) = (nonce_prefix(&nonce), nonce_counter(&nonce));
+        if !self.replay_windows.is_new(prefix, count) {
             return Err(DecryptError::Replayed);
         }
         let ours = target == 1;
-        let aad = &self.associated(target, if ours { self.me } else { InstanceId(0) });
+        let aad =
+            &self.associated_data(target, if ours { self.local_instance } else { InstanceId(0) });
         let open = |key: &super::keys::Key| {
             XChaCha20Poly1305::new(&(*key.bytes()).into())
                 .decrypt(&XNonce::from(nonce), Payload { msg: sealed, aad })
                 .ok()
         };
-        let bytes = self.ring.iter().find_map(open).ok_or(strange)?;
-        self.senders.record(prefix, count);
+        let bytes = self.keyring.iter().find_map(open).ok_or(strange)?;
+        self.replay_windows.record(prefix, count);
         Ok(Opened { bytes: bytes.into(), ours })
     }
 
-    fn associated(&self, target: u8, to: InstanceId) -> Vec<u8> {
+    fn associated_data(&self, target: u8, to: InstanceId) -> Vec<u8> {
         let mut aad = BytesMut::with_capacity(self.cluster.len() + 12);
-        aad.byte(SEALED).byte(target).text(&self.cluster).long(to.0);
+        aad.put_byte(SEALED).put_byte(target).text(&self.cluster).put_fixed_u64(to.0);
         aad.into()
     }
 }
 
-type Nonce = [u8; PREFIX + COUNTER];
+type Nonce = [u8; NONCE_PREFIX_BYTES + NONCE_COUNTER_BYTES];
 
-fn parts(datagram: &[u8]) -> Option<(u8, Nonce, &[u8])> {
+fn split_datagram(datagram: &[u8]) -> Option<(u8, Nonce, &[u8])> {
     let ([kind, target], rest) = datagram.split_first_chunk::<2>()?;
-    let (nonce, sealed) = rest.split_first_chunk::<{ PREFIX + COUNTER }>()?;
-    let fits = *kind == SEALED && *target <= 1 && counter(nonce) > 0 && sealed.len() >= TAG;
+    let (nonce, sealed) =
+        rest.split_first_chunk::<{ NONCE_PREFIX_BYTES + NONCE_COUNTER_BYTES }>()?;
+    let fits =
+        *kind == SEALED && *target <= 1 && nonce_counter(nonce) > 0 && sealed.len() >= TAG_BYTES;
     fits.then_some((*target, *nonce, sealed))
 }
 
-fn sender(nonce: &Nonce) -> u128 {
+fn nonce_prefix(nonce: &Nonce) -> u128 {
     u128::from_be_bytes(nonce.first_chunk().copied().unwrap_or_default())
 }
 
-fn counter(nonce: &Nonce) -> u64 {
+fn nonce_counter(nonce: &Nonce) -> u64 {
     u64::from_be_bytes(nonce.last_chunk().copied().unwrap_or_default())
 }
 
 /// The anti-replay windows of all senders, keyed by nonce prefix.
 #[derive(Default, Debug)]
-pub(super) struct Senders {
-    pub(super) all: SortedMap<u128, Window>,
+pub(super) struct ReplayWindows {
+    pub(super) all: SortedMap<u128, ReplayWindow>,
     /// The number of datagrams decrypted so far, used as a logical clock for LRU eviction.
-    opened: u64,
+    decrypted_count: u64,
 }
 
 /// The sliding anti-replay window of one sender.
 #[derive(Default, Debug)]
-pub(super) struct Window {
+pub(super) struct ReplayWindow {
     /// The highest nonce counter received.
-    top: u64,
-    /// A bitmap of the counters received within the window, indexed by counter modulo `WINDOW`.
+    highest_counter: u64,
+    /// A bitmap of the counters received within the window, indexed by counter modulo
+    /// `REPLAY_WINDOW`.
     seen: [u64; WORDS],
     /// The logical time of the sender's last datagram, for LRU eviction.
     last_used: u64,
 }
 
-impl Senders {
+impl ReplayWindows {
     fn is_new(&self, sender: u128, count: u64) -> bool {
         self.all.get(&sender).is_none_or(|window| window.is_new(count))
     }
@@ -172,7 +187,7 @@ impl Senders {
     /// Records a decrypted datagram. If the table is full, evicts the least recently active sender.
     /// Replays from an evicted sender cost CPU time but are harmless, as messages are idempotent.
     fn record(&mut self, sender: u128, count: u64) {
-        self.opened = self.opened.saturating_add(1);
+        self.decrypted_count = self.decrypted_count.saturating_add(1);
         if self.all.len() >= SENDERS_MAX && !self.all.contains_key(&sender) {
             let oldest = self.all.iter().min_by_key(|(_, window)| window.last_used);
             if let Some(oldest) = oldest.map(|(sender, _)| *sender) {
@@ -180,25 +195,25 @@ impl Senders {
             }
         }
         let window = self.all.entry(sender).or_default();
-        window.last_used = self.opened;
+        window.last_used = self.decrypted_count;
         window.record(count);
     }
 }
 
-impl Window {
+impl ReplayWindow {
     fn is_new(&self, count: u64) -> bool {
         let (word, bit) = bit_position(count);
         let seen = self.seen.get(word).is_some_and(|word| word & bit != 0);
-        self.top.checked_sub(count).is_none_or(|behind| behind < WINDOW && !seen)
+        self.highest_counter.checked_sub(count).is_none_or(|behind| behind < REPLAY_WINDOW && !seen)
     }
 
     fn record(&mut self, count: u64) {
-        if let Some(ahead) = count.checked_sub(self.top) {
+        if let Some(ahead) = count.checked_sub(self.highest_counter) {
             // Clear the bits of the counters that slide out of the window.
-            for skipped in 1..=ahead.min(WINDOW) {
-                self.set(self.top.saturating_add(skipped), false);
+            for skipped in 1..=ahead.min(REPLAY_WINDOW) {
+                self.set(self.highest_counter.saturating_add(skipped), false);
             }
-            self.top = count;
+            self.highest_counter = count;
         }
         self.set(count, true);
     }
@@ -213,19 +228,19 @@ impl Window {
 
 /// Returns the word index and bit mask of a counter in the anti-replay bitmap.
 fn bit_position(count: u64) -> (usize, u64) {
-    let at = count % WINDOW;
+    let at = count % REPLAY_WINDOW;
     (usize::try_from(at / 64).unwrap_or(0), 1 << (at % 64))
 }
 
 /// The length in bytes of the nonce's random prefix, which each node generates at startup.
-const PREFIX: usize = 16;
+const NONCE_PREFIX_BYTES: usize = 16;
 /// The length in bytes of the nonce's counter.
-const COUNTER: usize = 8;
+const NONCE_COUNTER_BYTES: usize = 8;
 /// The length in bytes of the authentication tag.
-const TAG: usize = 16;
+const TAG_BYTES: usize = 16;
 /// The size of the anti-replay window, in nonce counter values. A sender uses one counter for all
 /// of its recipients, so each recipient sees only some of the values.
-const WINDOW: u64 = 1_024;
+const REPLAY_WINDOW: u64 = 1_024;
 /// The number of 64-bit words in the bitmap of an anti-replay window.
 const WORDS: usize = 16;
 /// The maximum number of senders that have an anti-replay window.
@@ -237,7 +252,7 @@ mod tests {
 
     #[test]
     fn replay_window_rejects_duplicate_and_old_counters() {
-        let mut window = Window::default();
+        let mut window = ReplayWindow::default();
         for count in [1, 3, 2, 700, 1_500, 1_499, 40_000, 39_000] {
             assert!(window.is_new(count), "{count}");
             window.record(count);
@@ -252,7 +267,7 @@ mod tests {
 
     #[test]
     fn full_sender_table_evicts_the_least_recently_seen_sender() {
-        let mut senders = Senders::default();
+        let mut senders = ReplayWindows::default();
         for sender in (0..).take(SENDERS_MAX) {
             senders.record(sender, 1);
         }

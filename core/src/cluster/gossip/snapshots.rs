@@ -1,10 +1,10 @@
 //! Snapshot transfer, for replicas that are too far behind to catch up from the log entries that
 //! peers retain.
 
-use super::consult::SyncPurpose;
 use super::directory::{Fetch, FetchLimits, Page, Step};
 use super::dispatch::PacketBuilder;
 use super::machine::Machine;
+use super::sync::SyncPurpose;
 use super::wire::Message;
 use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
@@ -12,12 +12,12 @@ use crate::routing::EndpointId;
 
 /// A snapshot fetch in progress.
 #[derive(Debug)]
-pub(super) struct Fetching {
+pub(super) struct ActiveFetch {
     fetch: Fetch,
     /// The member that serves the snapshot.
     pub(super) from: InstanceId,
     /// The sync request in flight. A response with another ID belongs to an abandoned fetch.
-    ask: Option<QueryId>,
+    request_id: Option<QueryId>,
 }
 
 impl Machine {
@@ -44,26 +44,28 @@ impl Machine {
         if !known || self.replicas.fetches.contains_key(&instance) {
             return;
         }
-        if self.replicas.fetches.len() >= FETCHES {
-            self.replicas.waiting.insert(instance, (from, head));
+        if self.replicas.fetches.len() >= FETCHES_MAX {
+            self.replicas.queued_fetches.insert(instance, (from, head));
             return;
         }
         let fetch = Fetch::new(FetchLimits::default());
-        self.replicas.fetches.insert(instance, Fetching { fetch, from, ask: None });
+        self.replicas.fetches.insert(instance, ActiveFetch { fetch, from, request_id: None });
         self.continue_fetch(instance);
     }
 
     /// Starts queued snapshot fetches, up to the limit on concurrent fetches.
     pub(super) fn fetch_next(&mut self) {
-        while self.replicas.fetches.len() < FETCHES {
-            let Some((instance, (from, head))) = self.replicas.waiting.pop_first() else { return };
+        while self.replicas.fetches.len() < FETCHES_MAX {
+            let Some((instance, (from, head))) = self.replicas.queued_fetches.pop_first() else {
+                return;
+            };
             self.fetch(from, instance, head);
         }
     }
 
     /// Requests the next part of a snapshot, or installs the snapshot if it is complete.
     fn continue_fetch(&mut self, instance: InstanceId) {
-        let Some(Fetching { fetch, from, .. }) = self.replicas.fetches.get(&instance) else {
+        let Some(ActiveFetch { fetch, from, .. }) = self.replicas.fetches.get(&instance) else {
             return;
         };
         let from = *from;
@@ -76,13 +78,13 @@ impl Machine {
                 return;
             }
         };
-        let mut packet = self.packet(from, None);
+        let mut packet = self.start_packet(from, None);
         self.append(&mut packet, &message);
         match self.send_sync(packet, SyncPurpose::Fetch(instance)) {
             None => drop(self.replicas.fetches.remove(&instance)),
             ask => {
                 if let Some(fetching) = self.replicas.fetches.get_mut(&instance) {
-                    fetching.ask = ask;
+                    fetching.request_id = ask;
                 }
             }
         }
@@ -96,7 +98,7 @@ impl Machine {
         messages: impl Iterator<Item = Message>,
     ) {
         let Some(fetching) = self.replicas.fetches.get_mut(&instance) else { return };
-        if fetching.ask != Some(ask) {
+        if fetching.request_id != Some(ask) {
             return;
         }
         let mut progressed = false;
@@ -128,7 +130,9 @@ impl Machine {
     }
 
     fn install_snapshot(&mut self, instance: InstanceId) {
-        let Some(Fetching { fetch, .. }) = self.replicas.fetches.remove(&instance) else { return };
+        let Some(ActiveFetch { fetch, .. }) = self.replicas.fetches.remove(&instance) else {
+            return;
+        };
         let Some(entry) = self.replicas.all.get_mut(instance) else { return };
         let before = entry.replica.head();
         let mut changes = Vec::new();
@@ -145,4 +149,4 @@ impl Machine {
 /// The maximum size of a snapshot page, in bytes.
 const PAGE_BYTES: usize = 64 * 1024;
 /// The maximum number of concurrent snapshot fetches.
-pub(super) const FETCHES: usize = 2;
+pub(super) const FETCHES_MAX: usize = 2;

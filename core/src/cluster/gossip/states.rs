@@ -1,7 +1,7 @@
 //! Member state transitions: suspicion, refutation and declaring a member dead (SWIM, section 4.2).
 
 use super::dispatch::{PacketBuilder, Source};
-use super::machine::{Action, HEALTH_MAX, Key, Machine};
+use super::machine::{Action, HEALTH_MAX, Machine, TimerKey};
 use super::member::{Member, State};
 use super::members::random_index;
 use super::suspicion::{CONFIRMATIONS, Suspicion};
@@ -16,10 +16,10 @@ impl Machine {
         member: &Member,
         reply: &mut PacketBuilder,
     ) {
-        if member.boot == self.me.boot {
+        if member.boot == self.local_member.boot {
             return self.refute(from, member.incarnation, member.state, reply);
         }
-        if member.id == self.me.id {
+        if member.id == self.local_member.id {
             return self.handle_duplicate_id(from, member, reply);
         }
         self.handle_stale_alive(from, member, reply);
@@ -30,7 +30,7 @@ impl Machine {
             // A `Member` message does not name the node that raised the suspicion. Attribute it to
             // the suspect's own instance ID, so that all forwarded copies count as a single
             // suspicion.
-            return self.accuse(member.boot, member.incarnation, member.boot);
+            return self.record_suspicion(member.boot, member.incarnation, member.boot);
         }
         self.merge_member(member);
     }
@@ -58,9 +58,9 @@ impl Machine {
         if let Some(old) = replaced {
             let before = Some(old.state);
             self.drop_member_state(old.boot);
-            self.rumours.forget(old.boot);
+            self.rumors.forget(old.boot);
             let member = Member { state: State::Left, ..old };
-            self.act(Action::Member { member, before });
+            self.push_action(Action::Member { member, before });
         }
         if changed {
             self.announce_change(member.boot, before);
@@ -73,7 +73,7 @@ impl Machine {
         claim: StateUpdate,
         reply: &mut PacketBuilder,
     ) {
-        if claim.boot == self.me.boot {
+        if claim.boot == self.local_member.boot {
             return self.refute(from, claim.incarnation, claim.state, reply);
         }
         if claim.state == State::Suspect {
@@ -86,11 +86,11 @@ impl Machine {
             return;
         }
         match claim.state {
-            State::Suspect => self.accuse(claim.boot, claim.incarnation, claim.by),
+            State::Suspect => self.record_suspicion(claim.boot, claim.incarnation, claim.by),
             // Treat a peer's claim that a live member is dead as a suspicion, which the member can
             // still refute. A member that is already dead here stays dead.
             State::Dead if self.members.is_live(claim.boot) => {
-                self.accuse(claim.boot, claim.incarnation, claim.by);
+                self.record_suspicion(claim.boot, claim.incarnation, claim.by);
             }
             // Only the member itself may announce `Alive`, `Leaving` or `Left`.
             State::Alive | State::Leaving | State::Left if claim.by == claim.boot => {
@@ -107,7 +107,7 @@ impl Machine {
         let Some(stored) = self.members.record_of_instance(instance) else { return };
         let (stored, state) = (stored.incarnation, stored.state);
         if !state.is_live() && stored >= incarnation {
-            let by = if state == State::Left { instance } else { self.me.boot };
+            let by = if state == State::Left { instance } else { self.local_member.boot };
             self.append(
                 reply,
                 &Message::Standing(StateUpdate { boot: instance, incarnation: stored, state, by }),
@@ -136,7 +136,7 @@ impl Machine {
         self.broadcast(instance, &Message::Member(member.clone()));
         // Do not report a change between `Dead` and `Left`, as the parent treats both as gone.
         if member.state.is_live() || before.is_none_or(State::is_live) {
-            self.act(Action::Member { member, before });
+            self.push_action(Action::Member { member, before });
         }
     }
 
@@ -145,13 +145,13 @@ impl Machine {
     fn drop_member_state(&mut self, instance: InstanceId) {
         self.digest = None;
         self.probes.forget(instance);
-        self.timers.forget(Key::Probe(instance));
-        self.timers.forget(Key::Suspicion(instance));
-        self.spread.forget(instance);
+        self.timers.forget(TimerKey::Probe(instance));
+        self.timers.forget(TimerKey::Suspicion(instance));
+        self.dissemination.forget(instance);
         let changes = self.replicas.remove(instance);
         self.fetch_next();
         if !changes.is_empty() {
-            self.act(Action::Serves { boot: instance, changes });
+            self.push_action(Action::Serves { boot: instance, changes });
         }
         // The initial sync no longer needs to wait for this member's log.
         self.check_ready();
@@ -160,25 +160,29 @@ impl Machine {
     /// Handles a peer's claim about this node's state, such as a suspicion. If the claim is wrong,
     /// refutes it by gossiping a higher incarnation number.
     fn refute(&mut self, from: Source, incarnation: u64, state: State, reply: &mut PacketBuilder) {
-        if incarnation <= self.me.incarnation && state <= self.me.state {
+        if incarnation <= self.local_member.incarnation && state <= self.local_member.state {
             return;
         }
-        if incarnation >= self.me.incarnation {
+        if incarnation >= self.local_member.incarnation {
             if state == State::Suspect || state == State::Dead {
-                self.counts.refuted += 1;
+                self.counters.refuted += 1;
                 self.lower_health();
             }
             self.raise_incarnation(incarnation);
             self.broadcast_self();
         } else {
             // The sender missed an earlier refutation, so gossip this node's record again.
-            self.rumours.put(self.clock.now(), self.me.boot, &Message::Member(self.me.clone()));
+            self.rumors.enqueue(
+                self.clock.now(),
+                self.local_member.boot,
+                &Message::Member(self.local_member.clone()),
+            );
             self.schedule_round();
         }
         // Queued membership updates are sent only to live members, so reply directly to any other
         // sender.
         if !self.members.is_live(from.instance) {
-            self.append(reply, &Message::Member(self.me.clone()));
+            self.append(reply, &Message::Member(self.local_member.clone()));
         }
     }
 
@@ -186,18 +190,18 @@ impl Machine {
     /// forged claim at the maximum cannot be refuted until the node restarts with a higher
     /// generation.
     pub(super) fn raise_incarnation(&mut self, incarnation: u64) {
-        self.me.incarnation = incarnation.saturating_add(1).min(COUNTER_MAX - 1);
+        self.local_member.incarnation = incarnation.saturating_add(1).min(COUNTER_MAX - 1);
     }
 
     /// Gossips this node's own record after it has changed.
     pub(super) fn broadcast_self(&mut self) {
-        self.broadcast(self.me.boot, &Message::Member(self.me.clone()));
+        self.broadcast(self.local_member.boot, &Message::Member(self.local_member.clone()));
     }
 
     /// Queues a membership update for dissemination and moves the next gossip round earlier.
     fn broadcast(&mut self, about: InstanceId, message: &Message) {
         self.digest = None;
-        self.rumours.put(self.clock.now(), about, message);
+        self.rumors.enqueue(self.clock.now(), about, message);
         self.expedite_round();
     }
 
@@ -205,15 +209,15 @@ impl Machine {
     pub(super) fn suspect(&mut self, instance: InstanceId) {
         let Some(known) = self.members.get(instance) else { return };
         if known.suspicion.is_none() {
-            self.counts.suspicions += 1;
+            self.counters.suspicions += 1;
         }
-        self.accuse(instance, known.member.incarnation, self.me.boot);
+        self.record_suspicion(instance, known.member.incarnation, self.local_member.boot);
     }
 
     /// Records that the node `by` suspects a member of having failed. This starts a suspicion or
     /// confirms an existing one.
-    fn accuse(&mut self, instance: InstanceId, incarnation: u64, by: InstanceId) {
-        let (now, size, unit) = (self.now(), self.size(), self.settings.pace.probe);
+    fn record_suspicion(&mut self, instance: InstanceId, incarnation: u64, by: InstanceId) {
+        let (now, size, unit) = (self.now(), self.cluster_size(), self.settings.pace.probe);
         if !self.members.is_live(instance) {
             // The member is recorded as dead or departed. Only the member itself raises its
             // incarnation number, so a suspicion with a higher number proves that it was alive more
@@ -233,9 +237,9 @@ impl Machine {
             return;
         }
         let begin = || Box::new(Suspicion::new(now, by, size, unit));
-        let until = known.suspicion.get_or_insert_with(begin).until();
+        let until = known.suspicion.get_or_insert_with(begin).expires_at();
         let before = self.members.set(now, instance, incarnation, State::Suspect);
-        self.at(Key::Suspicion(instance), until);
+        self.set_timer_at(TimerKey::Suspicion(instance), until);
         let claim = StateUpdate { boot: instance, incarnation, state: State::Suspect, by };
         self.broadcast(instance, &Message::Standing(claim));
         if before.is_none() {
@@ -243,13 +247,15 @@ impl Machine {
         }
         if let Some(known) = self.members.get(instance) {
             let member = known.member.clone();
-            self.act(Action::Member { member, before });
+            self.push_action(Action::Member { member, before });
         }
         // Probe the suspect with a probability that decreases with the cluster size. A few nodes
         // then confirm or refute the suspicion quickly, without a flood of probes. Suspected nodes
         // do not count toward the size, or too few nodes would probe after a mass failure.
-        let unsuspected = self.members.unsuspected() + 1;
-        if by != self.me.boot && random_index(&mut self.rng, unsuspected) < 4 * CONFIRMATIONS {
+        let unsuspected = self.members.unsuspected_count() + 1;
+        if by != self.local_member.boot
+            && random_index(&mut self.rng, unsuspected) < 4 * CONFIRMATIONS
+        {
             self.start_probe(instance);
         }
     }
@@ -258,11 +264,11 @@ impl Machine {
         let now = self.now();
         let Some(known) = self.members.get(instance) else { return };
         let Some(suspicion) = &known.suspicion else { return };
-        let until = suspicion.until();
+        let until = suspicion.expires_at();
         if until > now {
-            return self.at(Key::Suspicion(instance), until);
+            return self.set_timer_at(TimerKey::Suspicion(instance), until);
         }
-        self.counts.deaths += 1;
+        self.counters.deaths += 1;
         self.put(instance, known.member.incarnation, State::Dead);
     }
 
@@ -283,10 +289,10 @@ impl Machine {
     /// Increments the local health multiplier, so that a node that may itself be slow waits longer
     /// before it suspects others (Lifeguard, section IV-A).
     pub(super) fn lower_health(&mut self) {
-        self.health = (self.health + 1).min(HEALTH_MAX);
+        self.local_health = (self.local_health + 1).min(HEALTH_MAX);
     }
 
     pub(super) fn raise_health(&mut self) {
-        self.health = self.health.saturating_sub(1);
+        self.local_health = self.local_health.saturating_sub(1);
     }
 }

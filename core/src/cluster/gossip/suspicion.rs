@@ -1,7 +1,7 @@
 //! Lifeguard's dynamic suspicion timeout (section IV-B), which shrinks as independent members
 //! confirm the suspicion.
 
-use super::scale::log10_milli;
+use super::log10::log10_milli;
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -11,11 +11,11 @@ use crate::basics::time::Instant;
 pub(super) struct Suspicion {
     since: Instant,
     /// The suspicion timeout once enough other nodes have confirmed the suspicion.
-    min: Duration,
+    min_timeout: Duration,
     /// The number of other nodes that must confirm the suspicion to reduce the timeout to its
     /// minimum. The node that raised the suspicion does not count.
     confirmations_needed: usize,
-    accusers: Vec<InstanceId>,
+    suspecting_nodes: Vec<InstanceId>,
 }
 
 impl Suspicion {
@@ -23,19 +23,20 @@ impl Suspicion {
     /// the duration of one probe.
     pub(super) fn new(now: Instant, by: InstanceId, members: usize, unit: Duration) -> Self {
         let milli = log10_milli(members).max(1_000);
-        let min = unit.saturating_mul(MIN_PROBES).saturating_mul(milli) / 1_000;
+        let min_timeout = unit.saturating_mul(MIN_PROBES).saturating_mul(milli) / 1_000;
         // Two nodes cannot confirm the suspicion: the suspect, and the node that raised it.
         let confirmations_needed = CONFIRMATIONS.min(members.saturating_sub(2));
-        let accusers = alloc::vec![by];
-        Self { since: now, min, confirmations_needed, accusers }
+        let suspecting_nodes = alloc::vec![by];
+        Self { since: now, min_timeout, confirmations_needed, suspecting_nodes }
     }
 
     /// Records that the node `by` confirms the suspicion. Returns `true` if the confirmation is new
     /// and shortens the timeout, in which case it should be gossiped.
     pub(super) fn confirm(&mut self, by: InstanceId) -> bool {
-        let new = self.accusers.len() <= self.confirmations_needed && !self.accusers.contains(&by);
+        let new = self.suspecting_nodes.len() <= self.confirmations_needed
+            && !self.suspecting_nodes.contains(&by);
         if new {
-            self.accusers.push(by);
+            self.suspecting_nodes.push(by);
         }
         new
     }
@@ -47,12 +48,12 @@ impl Suspicion {
     }
 
     /// Returns the time at which the suspicion expires.
-    pub(super) fn until(&self) -> Instant {
+    pub(super) fn expires_at(&self) -> Instant {
         // The timeout while no other node has confirmed the suspicion.
-        let max = self.min.saturating_mul(MAX_MULTIPLIER);
-        let span = max.saturating_sub(self.min);
+        let max = self.min_timeout.saturating_mul(MAX_MULTIPLIER);
+        let span = max.saturating_sub(self.min_timeout);
         let full = log10_milli(self.confirmations_needed + 1);
-        let part = log10_milli(self.accusers.len()).min(full);
+        let part = log10_milli(self.suspecting_nodes.len()).min(full);
         let saved = span.saturating_mul(part).checked_div(full).unwrap_or(span);
         self.since + max.saturating_sub(saved)
     }
@@ -73,13 +74,13 @@ mod tests {
     fn each_confirmation_shortens_the_suspicion_timeout() {
         let period = Duration::from_millis(500);
         let mut suspicion = Suspicion::new(Instant::ZERO, InstanceId(1), 100, period);
-        let mut before = suspicion.until();
+        let mut before = suspicion.expires_at();
         assert_eq!(before, Instant::ZERO + Duration::from_secs(48));
         for by in 2..=4 {
             assert!(suspicion.confirm(InstanceId(by)));
             assert!(!suspicion.confirm(InstanceId(by)), "an accuser counts only once");
-            assert!(suspicion.until() < before);
-            before = suspicion.until();
+            assert!(suspicion.expires_at() < before);
+            before = suspicion.expires_at();
         }
         assert_eq!(before, Instant::ZERO + Duration::from_secs(4));
         assert!(!suspicion.confirm(InstanceId(5)), "confirmations beyond K are ignored");
@@ -88,6 +89,6 @@ mod tests {
     #[test]
     fn two_node_cluster_uses_the_minimum_suspicion_timeout() {
         let suspicion = Suspicion::new(Instant::ZERO, InstanceId(1), 2, Duration::from_millis(500));
-        assert_eq!(suspicion.until(), Instant::ZERO + Duration::from_secs(2));
+        assert_eq!(suspicion.expires_at(), Instant::ZERO + Duration::from_secs(2));
     }
 }

@@ -82,7 +82,7 @@ impl<V> Table<V> {
     fn find(&self, instance: InstanceId) -> Result<usize, usize> {
         let all = self.index.as_slice();
         let is_above = |at: usize| all.get(at).is_none_or(|(other, _)| *other > instance);
-        let guess = self.guess(instance);
+        let guess = self.estimate_index(instance);
         let (mut from, mut step) = (guess, 1);
         while from > 0 && is_above(from) {
             from = from.saturating_sub(step);
@@ -100,7 +100,7 @@ impl<V> Table<V> {
 
     /// Estimates the index of the key `instance` by interpolation, assuming uniformly distributed
     /// keys.
-    fn guess(&self, instance: InstanceId) -> usize {
+    fn estimate_index(&self, instance: InstanceId) -> usize {
         let len = self.index.len();
         let first = interpolate(len, instance.0);
         let guess = match self.index.get(first) {

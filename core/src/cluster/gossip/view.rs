@@ -30,14 +30,14 @@ impl Machine {
     pub fn views(&self) -> impl Iterator<Item = View<'_>> {
         self.members.by_name().map(|known| View {
             member: &known.member,
-            since: known.since,
+            since: known.state_changed_at,
             rtt: known.rtt,
         })
     }
 
     /// Returns the number of members in each state, including this node.
     pub fn states(&self) -> [(State, usize); State::ALL.len()] {
-        let all = || self.members().map(|member| member.state).chain([self.me.state]);
+        let all = || self.members().map(|member| member.state).chain([self.local_member.state]);
         State::ALL.map(|state| (state, all().filter(|other| *other == state).count()))
     }
 

@@ -2,7 +2,8 @@
 
 use super::directory::Op;
 use super::fields::{
-    Put as _, address, counter, endpoint, instance_id, instance_id_or_any, long, member, ops, state,
+    PutFields as _, address, endpoint, instance_id, instance_id_or_any, read_counter,
+    read_fixed_u64, read_member, read_ops, state,
 };
 use super::member::{Member, State};
 use super::page;
@@ -148,7 +149,7 @@ pub enum Scope {
 impl Scope {
     const ALL: [Self; 3] = [Self::Some, Self::All, Self::Latest];
 
-    const fn byte(self) -> u8 {
+    const fn to_byte(self) -> u8 {
         match self {
             Self::Some => 0,
             Self::All => 1,
@@ -181,7 +182,7 @@ pub struct Envelope<'a> {
 impl Envelope<'_> {
     /// Appends the header of an unencrypted datagram, a sync request or a sync response.
     pub fn put(&self, out: &mut BytesMut) {
-        out.byte(VERSION).text(self.cluster).long(self.from.0);
+        out.put_byte(VERSION).text(self.cluster).put_fixed_u64(self.from.0);
     }
 }
 
@@ -215,8 +216,8 @@ pub fn inside(bytes: &[u8]) -> Result<(InstanceId, Messages<'_>), Malformed> {
 /// Appends a Clock message, for which the released [`Message`] has no variant.
 pub(super) fn put_clock(seq: u64, unix_time: UnixTime, out: &mut BytesMut) {
     let mut payload = BytesMut::new();
-    payload.number(seq).number(unix_time.as_unix());
-    varint::put_length_prefixed(out.byte(CLOCK), &payload);
+    payload.put_varint(seq).put_varint(unix_time.as_unix());
+    varint::put_length_prefixed(out.put_byte(CLOCK_MESSAGE_TYPE), &payload);
 }
 
 /// An iterator over the messages of a packet. It skips unknown message types, and ends with an
@@ -229,7 +230,7 @@ impl Iterator for Messages<'_> {
 
     fn next(&mut self) -> Option<Self::Item> {
         while !self.0.is_empty() {
-            let read = self.one();
+            let read = self.decode_next();
             if read.is_err() {
                 self.0 = Cursor::new(&[]);
             }
@@ -245,12 +246,12 @@ impl Messages<'_> {
     /// Returns the sequence number and the time of the next message, if it is a valid Clock.
     pub(super) fn clock(&self) -> Option<(u64, UnixTime)> {
         let Self(mut cursor) = self.clone();
-        cursor.read_u8().ok().filter(|kind| *kind == CLOCK)?;
+        cursor.read_u8().ok().filter(|kind| *kind == CLOCK_MESSAGE_TYPE)?;
         let mut payload = Cursor::new(cursor.text().ok()?);
         Some((payload.read_varint().ok()?, UnixTime::from_unix(payload.read_varint().ok()?)))
     }
 
-    fn one(&mut self) -> Result<Option<Message>, Malformed> {
+    fn decode_next(&mut self) -> Result<Option<Message>, Malformed> {
         let kind = self.0.read_u8()?;
         let mut payload = Cursor::new(self.0.text()?);
         let message = Message::read(kind, &mut payload)?;
@@ -269,11 +270,13 @@ impl Message {
         // For a longer message, the header is rewritten once the size is known.
         out.put_u16(0);
         let kind = self.put_payload(out);
-        let size = out.len() - start - HEAD;
-        match (out.get_mut(start..start + HEAD), u8::try_from(size)) {
-            (Some(head), Ok(short)) if short < SHORT => head.copy_from_slice(&[kind, short]),
+        let size = out.len() - start - SHORT_HEADER_BYTES;
+        match (out.get_mut(start..start + SHORT_HEADER_BYTES), u8::try_from(size)) {
+            (Some(head), Ok(short)) if short < SHORT_PAYLOAD_LIMIT => {
+                head.copy_from_slice(&[kind, short])
+            }
             _ => {
-                let payload = out.split_off(start + HEAD);
+                let payload = out.split_off(start + SHORT_HEADER_BYTES);
                 out.truncate(start);
                 out.put_u8(kind);
                 varint::put_length_prefixed(out, &payload);
@@ -284,32 +287,48 @@ impl Message {
     /// Appends the message's payload and returns its type code.
     fn put_payload(&self, out: &mut BytesMut) -> u8 {
         let (kind, _) = match self {
-            Self::Ping { seq, target } => (1, out.number(*seq).long(target.0)),
-            Self::Ack { seq } => (2, out.number(*seq)),
-            Self::Relay { seq, target, addr } => (3, out.number(*seq).long(target.0).address(addr)),
-            Self::Nack { seq } => (4, out.number(*seq)),
-            Self::Member(member) => (5, out.member(member)),
-            Self::Standing(StateUpdate { boot: instance, incarnation, state, by }) => {
-                (6, out.long(instance.0).number(*incarnation).byte(state.byte()).long(by.0))
+            Self::Ping { seq, target } => (1, out.put_varint(*seq).put_fixed_u64(target.0)),
+            Self::Ack { seq } => (2, out.put_varint(*seq)),
+            Self::Relay { seq, target, addr } => {
+                (3, out.put_varint(*seq).put_fixed_u64(target.0).address(addr))
             }
-            Self::Who(instance) => (7, out.long(instance.0)),
-            Self::Root(hash) => (8, out.long(*hash)),
+            Self::Nack { seq } => (4, out.put_varint(*seq)),
+            Self::Member(member) => (5, out.put_member(member)),
+            Self::Standing(StateUpdate { boot: instance, incarnation, state, by }) => (
+                6,
+                out.put_fixed_u64(instance.0)
+                    .put_varint(*incarnation)
+                    .put_byte(state.byte())
+                    .put_fixed_u64(by.0),
+            ),
+            Self::Who(instance) => (7, out.put_fixed_u64(instance.0)),
+            Self::Root(hash) => (8, out.put_fixed_u64(*hash)),
             Self::Heads { scope, heads } => {
-                let out = heads.iter().fold(out.byte(scope.byte()), |out, head| {
-                    out.long(head.boot.0).number(head.incarnation).number(head.head)
+                let out = heads.iter().fold(out.put_byte(scope.to_byte()), |out, head| {
+                    out.put_fixed_u64(head.boot.0)
+                        .put_varint(head.incarnation)
+                        .put_varint(head.head)
                 });
                 (9, out)
             }
             Self::Ops { boot: instance, first, ops } => {
-                (10, out.long(instance.0).number(*first).ops(ops))
+                (10, out.put_fixed_u64(instance.0).put_varint(*first).put_ops(ops))
             }
-            Self::Want { boot: instance, after } => (11, out.long(instance.0).number(*after)),
-            Self::Behind { boot: instance, head } => (12, out.long(instance.0).number(*head)),
-            Self::PageWant { boot: instance, after } => {
-                (13, out.long(instance.0).text(after.as_ref().map_or("", EndpointId::as_str)))
+            Self::Want { boot: instance, after } => {
+                (11, out.put_fixed_u64(instance.0).put_varint(*after))
             }
+            Self::Behind { boot: instance, head } => {
+                (12, out.put_fixed_u64(instance.0).put_varint(*head))
+            }
+            Self::PageWant { boot: instance, after } => (
+                13,
+                out.put_fixed_u64(instance.0).text(after.as_ref().map_or("", EndpointId::as_str)),
+            ),
             Self::Page { boot: instance, head, last, entries } => {
-                page::put(out.long(instance.0).number(*head).byte(u8::from(*last)), entries);
+                page::encode(
+                    out.put_fixed_u64(instance.0).put_varint(*head).put_byte(u8::from(*last)),
+                    entries,
+                );
                 (14, out)
             }
             Self::Joining => (15, out),
@@ -328,37 +347,37 @@ impl Message {
                 addr: address(from)?,
             },
             4 => Self::Nack { seq: from.read_varint()? },
-            5 => Self::Member(member(from)?),
+            5 => Self::Member(read_member(from)?),
             6 => Self::Standing(StateUpdate {
                 boot: instance_id(from)?,
-                incarnation: counter(from)?,
+                incarnation: read_counter(from)?,
                 state: state(from)?,
                 by: instance_id(from)?,
             }),
             7 => Self::Who(instance_id(from)?),
-            8 => Self::Root(long(from)?),
+            8 => Self::Root(read_fixed_u64(from)?),
             9 => {
                 let byte = from.read_u8()?;
-                let known = Scope::ALL.into_iter().find(|scope| scope.byte() == byte);
+                let known = Scope::ALL.into_iter().find(|scope| scope.to_byte() == byte);
                 let scope = known.ok_or(Malformed)?;
                 let mut heads = Vec::new();
                 while !from.is_empty() {
-                    let (instance, incarnation) = (instance_id(from)?, counter(from)?);
-                    heads.push(Head { boot: instance, incarnation, head: counter(from)? });
+                    let (instance, incarnation) = (instance_id(from)?, read_counter(from)?);
+                    heads.push(Head { boot: instance, incarnation, head: read_counter(from)? });
                 }
                 Self::Heads { scope, heads }
             }
             10 => {
-                let (instance, first) = (instance_id(from)?, counter(from)?);
-                let ops = ops(from)?;
+                let (instance, first) = (instance_id(from)?, read_counter(from)?);
+                let ops = read_ops(from)?;
                 let end = first.saturating_add(varint::to_u64(ops.len()));
                 if first == 0 || end > COUNTER_MAX {
                     return Err(Malformed);
                 }
                 Self::Ops { boot: instance, first, ops }
             }
-            11 => Self::Want { boot: instance_id(from)?, after: counter(from)? },
-            12 => Self::Behind { boot: instance_id(from)?, head: counter(from)? },
+            11 => Self::Want { boot: instance_id(from)?, after: read_counter(from)? },
+            12 => Self::Behind { boot: instance_id(from)?, head: read_counter(from)? },
             13 => {
                 let instance = instance_id(from)?;
                 let name = from.text()?;
@@ -367,7 +386,7 @@ impl Message {
             }
             14 => Self::Page {
                 boot: instance_id(from)?,
-                head: counter(from)?,
+                head: read_counter(from)?,
                 last: from.read_bool()?,
                 entries: page::read(from)?,
             },
@@ -384,11 +403,11 @@ impl From<crate::basics::reason::Reason> for Malformed {
 }
 
 /// The type of a Clock message.
-const CLOCK: u8 = 17;
+const CLOCK_MESSAGE_TYPE: u8 = 17;
 /// The header size in bytes of a short message: one byte for the type and one for the length.
-const HEAD: usize = 2;
+const SHORT_HEADER_BYTES: usize = 2;
 /// The exclusive limit on payload lengths that fit in a one-byte varint.
-const SHORT: u8 = 0x40;
+const SHORT_PAYLOAD_LIMIT: u8 = 0x40;
 /// The gossip protocol version.
 pub const VERSION: u8 = 1;
 /// The exclusive limit on generations (node start times), incarnation numbers and log sequence

@@ -1,4 +1,4 @@
-//! Divides the history's size budget among the [owners](super::entry::Agent::owner) of the
+//! Divides the history's size budget among the [owners](super::entry::Agent::owner_hash) of the
 //! endpoints by max-min fairness. An owner that stays within its share loses nothing.
 
 use super::Millis;
@@ -26,7 +26,7 @@ impl Usage<'_> {
 
 /// The changes that bring the total cost within the budget, as far as that is possible.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(super) struct EvictionPlan {
     /// The capacity for each owner that exceeds its share.
     pub(super) capacities: SortedMap<u64, usize>,
     /// The endpoints whose history exceeds the capacity for its owner.
@@ -34,14 +34,14 @@ pub(super) struct Plan {
     pub(super) evicted: Vec<EndpointId>,
 }
 
-impl Plan {
+impl EvictionPlan {
     /// Shortens the histories of the owners that exceed their share. If that is not enough, evicts
     /// the oldest histories of the owner that holds the most.
     pub(super) fn new(mut usages: Vec<Usage<'_>>, budget: usize) -> Self {
         usages.sort_unstable_by_key(|usage| (usage.owner, usage.expires, usage.endpoint));
         let owners: Vec<_> = usages.chunk_by(|a, b| a.owner == b.owner).collect();
         let cost = |all: &[Usage<'_>], limit| all.iter().map(|it| it.cost_at(limit)).sum::<usize>();
-        let share = share(owners.iter().map(|all| cost(all, CAPACITY_MAX)).collect(), budget);
+        let share = fair_share(owners.iter().map(|all| cost(all, CAPACITY_MAX)).collect(), budget);
         let (mut plan, mut total, mut largest) = (Self::default(), 0, BinaryHeap::new());
         let mut candidates = Vec::new();
         for all in owners {
@@ -75,7 +75,7 @@ impl Plan {
 }
 
 /// Returns the highest limit for one owner at which the sum of all `demands` fits the budget.
-fn share(mut demands: Vec<usize>, mut budget: usize) -> usize {
+fn fair_share(mut demands: Vec<usize>, mut budget: usize) -> usize {
     demands.sort_unstable();
     for (left, demand) in (1..=demands.len()).rev().zip(demands) {
         if demand > budget / left {

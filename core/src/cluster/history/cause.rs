@@ -96,7 +96,7 @@ impl Cause {
     }
 
     /// Classifies the reason for which a node's side of a tunnel closed.
-    pub(crate) fn of_tunnel(reason: Reason) -> Self {
+    pub(crate) fn from_tunnel_close(reason: Reason) -> Self {
         if matches!(reason, Reason::Closed | Reason::Draining | Reason::Canceled) {
             Self::Shutdown
         } else if reason == Reason::ConnectionLost {
@@ -112,7 +112,7 @@ impl Cause {
 
     /// Classifies a node's failed TLS handshake. Returns `None` for failures that are typical of
     /// port scanners.
-    pub(crate) const fn of_handshake(error: TlsError) -> Option<Self> {
+    pub(crate) const fn from_handshake_error(error: TlsError) -> Option<Self> {
         match error {
             TlsError::Refused(alert) if concerns_certificate(alert) => {
                 Some(Self::CertificateRejected)
@@ -129,7 +129,7 @@ impl Cause {
     }
 
     /// Classifies an agent's lost tunnel or failed connection attempt.
-    pub(crate) const fn of_attempt(why: DisconnectReason) -> Self {
+    pub(crate) const fn from_attempt_error(why: DisconnectReason) -> Self {
         match why {
             DisconnectReason::Fault(Fault::Refused) => Self::ConnectionRefused,
             DisconnectReason::Fault(Fault::TimedOut | Fault::Unreachable)
@@ -143,7 +143,7 @@ impl Cause {
             DisconnectReason::Fault(Fault::NoSuchHost) => Self::DnsFailed,
             DisconnectReason::Fault(Fault::Proxy(_)) => Self::ProxyFailed,
             // The roles are the reverse of those in a node's handshake.
-            DisconnectReason::Fault(Fault::Tls(error)) => match Self::of_handshake(error) {
+            DisconnectReason::Fault(Fault::Tls(error)) => match Self::from_handshake_error(error) {
                 Some(Self::CertificateRejected) => Self::ClientCertificateRejected,
                 Some(Self::ClientCertificateRejected) => Self::CertificateRejected,
                 Some(_) | None => Self::TlsFailed,

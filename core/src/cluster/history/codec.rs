@@ -1,9 +1,9 @@
 //! The encoding of an endpoint's history (`spec/history.md`), and its basic types.
 
+use super::agent_report::ERRORS_MAX;
 use super::entry::{Agent, Entry, Kind, TEXT_MAX, TokenTimes};
-use super::introduction::ERRORS_MAX;
 use super::log::Log;
-use super::notice::{Notice, Progress};
+use super::notification::{DeliveryState, Notification};
 use super::{Cause, MILLIS_MAX, Millis};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -16,23 +16,23 @@ pub(super) struct Writer(pub(super) Vec<u8>);
 
 impl Writer {
     pub(super) fn new() -> Self {
-        Self(Vec::from([FORMAT]))
+        Self(Vec::from([FORMAT_VERSION]))
     }
 
-    pub(super) fn byte(&mut self, byte: u8) {
+    pub(super) fn write_u8(&mut self, byte: u8) {
         self.0.push(byte);
     }
 
-    pub(super) fn number(&mut self, number: u64) {
+    pub(super) fn write_varint(&mut self, number: u64) {
         varint::put(&mut self.0, number.min(MILLIS_MAX));
     }
 
-    pub(super) fn count(&mut self, count: usize) {
-        self.number(varint::to_u64(count));
+    pub(super) fn write_count(&mut self, count: usize) {
+        self.write_varint(varint::to_u64(count));
     }
 
-    pub(super) fn optional(&mut self, number: Option<u64>) {
-        self.number(number.map_or(0, |number| number + 1));
+    pub(super) fn write_optional(&mut self, number: Option<u64>) {
+        self.write_varint(number.map_or(0, |number| number + 1));
     }
 
     pub(super) fn id(&mut self, id: u64) {
@@ -50,8 +50,8 @@ impl Writer {
         }
     }
 
-    pub(super) fn cause(&mut self, cause: Option<Cause>) {
-        self.byte(cause.map_or(0, Cause::code));
+    pub(super) fn write_cause(&mut self, cause: Option<Cause>) {
+        self.write_u8(cause.map_or(0, Cause::code));
     }
 }
 
@@ -60,15 +60,15 @@ pub(super) struct Reader<'a>(Cursor<'a>);
 
 impl<'a> Reader<'a> {
     pub(super) fn new(value: &'a [u8]) -> Option<Self> {
-        value.strip_prefix(&[FORMAT]).map(|rest| Self(Cursor::new(rest)))
+        value.strip_prefix(&[FORMAT_VERSION]).map(|rest| Self(Cursor::new(rest)))
     }
 
-    pub(super) fn byte(&mut self) -> Option<u8> {
+    pub(super) fn read_u8(&mut self) -> Option<u8> {
         self.0.read_u8().ok()
     }
 
     /// Reads a number, which is small enough that sums of a few cannot overflow.
-    pub(super) fn number(&mut self) -> Option<u64> {
+    pub(super) fn read_varint(&mut self) -> Option<u64> {
         self.0.read_varint().ok().filter(|number| *number <= MILLIS_MAX)
     }
 
@@ -88,19 +88,19 @@ impl<'a> Reader<'a> {
     }
 
     /// Reads a count, and then that many items.
-    pub(super) fn list<T>(
+    pub(super) fn read_list<T>(
         &mut self,
         mut item: impl FnMut(&mut Self) -> Option<T>,
     ) -> Option<Vec<T>> {
-        (0..self.number()?).map(|_| item(self)).collect()
+        (0..self.read_varint()?).map(|_| item(self)).collect()
     }
 
-    fn index<'b, T>(&mut self, table: &'b [T]) -> Option<&'b T> {
-        table.get(varint::to_usize(self.number()?))
+    fn read_indexed<'b, T>(&mut self, table: &'b [T]) -> Option<&'b T> {
+        table.get(varint::to_usize(self.read_varint()?))
     }
 }
 
-/// Converts the result of [`Writer::cause`].
+/// Converts the result of [`Writer::write_cause`].
 pub(super) fn optional_cause(code: u8) -> Option<Cause> {
     (code != 0).then(|| Cause::from_code(code))
 }
@@ -111,46 +111,48 @@ impl Log {
         let agents: SortedSet<_> = self.entries.iter().map(|entry| &*entry.agent).collect();
         let (nodes, agents) = (Vec::from_iter(nodes), Vec::from_iter(agents));
         let mut out = Writer::new();
-        out.number(self.horizon);
-        out.count(self.notice.iter().len());
-        self.notice.inspect(|notice| notice.encode(&mut out));
-        out.count(nodes.len());
+        out.write_varint(self.horizon);
+        out.write_count(self.notification.iter().len());
+        self.notification.inspect(|notice| notice.encode(&mut out));
+        out.write_count(nodes.len());
         for node in &nodes {
             out.id(node.0);
         }
-        out.count(agents.len());
+        out.write_count(agents.len());
         for agent in &agents {
             agent.encode(&mut out);
         }
-        out.count(self.entries.len());
+        out.write_count(self.entries.len());
         for entry in &self.entries {
-            out.count(nodes.partition_point(|node| *node < entry.node));
-            out.count(agents.partition_point(|agent| **agent < *entry.agent));
+            out.write_count(nodes.partition_point(|node| *node < entry.node));
+            out.write_count(agents.partition_point(|agent| **agent < *entry.agent));
             entry.encode(&mut out);
         }
         // Nodes before version 0.1.3 ignore what follows the entries.
         if self.epoch > 0 {
-            out.number(self.epoch);
+            out.write_varint(self.epoch);
         }
         out.0
     }
 
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let mut from = Reader::new(value)?;
-        let (horizon, notice) = (from.number()?, from.list(Notice::decode)?.pop());
-        let nodes = from.list(|from| from.id().map(InstanceId))?;
-        let agents = from.list(|from| Agent::decode(from).map(Arc::new))?;
-        let entries = from.list(|from| {
-            let (node, agent) = (*from.index(&nodes)?, Arc::clone(from.index(&agents)?));
+        let (horizon, notification) =
+            (from.read_varint()?, from.read_list(Notification::decode)?.pop());
+        let nodes = from.read_list(|from| from.id().map(InstanceId))?;
+        let agents = from.read_list(|from| Agent::decode(from).map(Arc::new))?;
+        let entries = from.read_list(|from| {
+            let (node, agent) =
+                (*from.read_indexed(&nodes)?, Arc::clone(from.read_indexed(&agents)?));
             Entry::decode(from, node, agent)
         })?;
-        Some(Self { entries, horizon, notice, epoch: from.number().unwrap_or(0) })
+        Some(Self { entries, horizon, notification, epoch: from.read_varint().unwrap_or(0) })
     }
 }
 
 impl Agent {
     /// Returns an upper bound on the encoded size.
-    pub(super) const fn size(&self) -> usize {
+    pub(super) const fn max_encoded_len(&self) -> usize {
         let address = if self.address.is_ipv4() { 5 } else { 17 };
         14 + address + self.name.len() + self.version.len() + self.subject.len()
     }
@@ -187,51 +189,58 @@ impl Kind {
 
 impl Entry {
     /// Returns an upper bound on the encoded size, without the node and the agent.
-    pub(super) fn size(&self) -> usize {
+    pub(super) fn max_encoded_len(&self) -> usize {
         let mut out = Writer(Vec::with_capacity(64));
         self.encode(&mut out);
         out.0.len() + 4
     }
 
     fn encode(&self, out: &mut Writer) {
-        out.byte(self.kind.code());
-        for number in [self.serial, self.revision, self.count, self.first, self.last - self.first] {
-            out.number(number);
+        out.write_u8(self.kind.code());
+        for number in [
+            self.serial,
+            self.revision,
+            self.count,
+            self.first_started_at,
+            self.last_started_at - self.first_started_at,
+        ] {
+            out.write_varint(number);
         }
-        out.optional(self.end.map(|end| end - self.last));
-        out.cause(self.cause);
-        out.optional(self.token.map(|token| token.expires));
-        self.token.inspect(|token| out.number(token.notice));
-        out.count(self.errors.len());
+        out.write_optional(self.end.map(|end| end - self.last_started_at));
+        out.write_cause(self.cause);
+        out.write_optional(self.token.map(|token| token.expires));
+        self.token.inspect(|token| out.write_varint(token.warning_period));
+        out.write_count(self.errors.len());
         for (cause, count) in &self.errors {
-            out.cause(Some(*cause));
-            out.number(u64::from(*count));
+            out.write_cause(Some(*cause));
+            out.write_varint(u64::from(*count));
         }
     }
 
     fn decode(from: &mut Reader<'_>, node: InstanceId, agent: Arc<Agent>) -> Option<Self> {
-        let kind = *Kind::ALL.get(usize::from(from.byte()?))?;
-        let (serial, revision, count) = (from.number()?, from.number()?, from.number()?);
-        let first: Millis = from.number()?;
-        let last = first + from.number()?;
-        let end = from.number()?.checked_sub(1).map(|length| last + length);
-        let cause = optional_cause(from.byte()?);
-        let token = match from.number()?.checked_sub(1) {
-            Some(expires) => Some(TokenTimes { expires, notice: from.number()? }),
+        let kind = *Kind::ALL.get(usize::from(from.read_u8()?))?;
+        let (serial, revision, count) =
+            (from.read_varint()?, from.read_varint()?, from.read_varint()?);
+        let first_started_at: Millis = from.read_varint()?;
+        let last = first_started_at + from.read_varint()?;
+        let end = from.read_varint()?.checked_sub(1).map(|length| last + length);
+        let cause = optional_cause(from.read_u8()?);
+        let token = match from.read_varint()?.checked_sub(1) {
+            Some(expires) => Some(TokenTimes { expires, warning_period: from.read_varint()? }),
             None => None,
         };
         let error = |from: &mut Reader<'_>| {
-            Some((Cause::from_code(from.byte()?), from.number()?.try_into().ok()?))
+            Some((Cause::from_code(from.read_u8()?), from.read_varint()?.try_into().ok()?))
         };
-        let errors = from.list(error).filter(|errors| errors.len() <= ERRORS_MAX)?;
+        let errors = from.read_list(error).filter(|errors| errors.len() <= ERRORS_MAX)?;
         let entry = Self {
             node,
             serial,
             revision,
             kind,
             agent,
-            first,
-            last,
+            first_started_at,
+            last_started_at: last,
             count,
             end,
             cause,
@@ -242,7 +251,7 @@ impl Entry {
     }
 }
 
-impl Progress {
+impl DeliveryState {
     const ALL: [Self; 4] = [Self::Unsent, Self::Canceled, Self::Attempted, Self::Done];
 
     const fn code(self) -> u8 {
@@ -255,33 +264,33 @@ impl Progress {
     }
 }
 
-impl Notice {
+impl Notification {
     fn encode(&self, out: &mut Writer) {
-        out.number(self.version);
-        out.byte(self.progress.code());
+        out.write_varint(self.version);
+        out.write_u8(self.delivery_state.code());
         out.id(self.author.0);
-        out.number(self.created);
-        out.number(self.outages);
+        out.write_varint(self.created);
+        out.write_varint(self.outages);
         out.id(self.id);
-        out.number(self.since);
-        out.cause(Some(self.cause));
-        out.optional(self.back);
+        out.write_varint(self.offline_since);
+        out.write_cause(Some(self.cause));
+        out.write_optional(self.recovered_at);
     }
 
     fn decode(from: &mut Reader<'_>) -> Option<Self> {
         Some(Self {
-            version: from.number()?,
-            progress: *Progress::ALL.get(usize::from(from.byte()?))?,
+            version: from.read_varint()?,
+            delivery_state: *DeliveryState::ALL.get(usize::from(from.read_u8()?))?,
             author: InstanceId(from.id()?),
-            created: from.number()?,
-            outages: from.number()?,
+            created: from.read_varint()?,
+            outages: from.read_varint()?,
             id: from.id()?,
-            since: from.number()?,
-            cause: Cause::from_code(from.byte()?),
-            back: from.number()?.checked_sub(1),
+            offline_since: from.read_varint()?,
+            cause: Cause::from_code(from.read_u8()?),
+            recovered_at: from.read_varint()?.checked_sub(1),
         })
     }
 }
 
 /// The first byte of every value.
-const FORMAT: u8 = 1;
+const FORMAT_VERSION: u8 = 1;

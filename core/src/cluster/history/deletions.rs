@@ -1,6 +1,6 @@
 //! The deleted tenants, whose history must not return (`spec/history.md`).
 
-use super::strangers::Series;
+use super::unattributed::Series;
 use super::{Agent, Millis};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
@@ -12,9 +12,9 @@ pub struct Deletion {
     /// How often a tenant with the name has been deleted.
     pub epoch: u32,
     /// The time of the deletion, in Unix seconds.
-    pub unix: u64,
+    pub deleted_at: u64,
     /// Whether a new tenant has the name.
-    pub is_reused: bool,
+    pub is_name_reused: bool,
 }
 
 /// The deletions by name.
@@ -33,16 +33,21 @@ impl Deletions {
     }
 
     /// Returns whether a worker admitted this agent just before the deletion of its tenant.
-    pub(super) fn is_straggler(&self, now: Millis, endpoint: &EndpointId, agent: &Agent) -> bool {
-        let deletion = self.0.get(&agent.subject).filter(|deletion| !deletion.is_reused);
-        deletion.is_some_and(|it| it.unix.abs_diff(now / 1_000) <= PROPAGATION_SECONDS)
+    pub(super) fn was_admitted_before_deletion(
+        &self,
+        now: Millis,
+        endpoint: &EndpointId,
+        agent: &Agent,
+    ) -> bool {
+        let deletion = self.0.get(&agent.subject).filter(|deletion| !deletion.is_name_reused);
+        deletion.is_some_and(|it| it.deleted_at.abs_diff(now / 1_000) <= PROPAGATION_SECONDS)
             && agent.subject == endpoint.tenant_name()
     }
 
     /// Returns whether these failures concern a tenant that has since been deleted.
     pub(super) fn covers(&self, series: &Series) -> bool {
-        let mut deletions = series.stranger.tenants().filter_map(|name| self.0.get(name));
-        deletions.any(|deletion| series.first / 1_000 <= deletion.unix)
+        let mut deletions = series.failure.tenants().filter_map(|name| self.0.get(name));
+        deletions.any(|deletion| series.first_seen / 1_000 <= deletion.deleted_at)
     }
 }
 

@@ -30,13 +30,13 @@ impl Agent {
 
     /// Returns what identifies the process. An agent can claim any instance ID, so the ID counts
     /// only together with the verified subject.
-    pub(super) fn process(&self) -> (u64, u64) {
+    pub(super) fn process_key(&self) -> (u64, u64) {
         (self.instance, fnv1a(self.subject.as_bytes()))
     }
 
     /// Returns the instance ID that this agent gets if another agent already uses its own.
     pub(super) fn substitute_instance(&self) -> u64 {
-        let text = format!("{} {} {}", self.instance, self.owner(), self.name);
+        let text = format!("{} {} {}", self.instance, self.owner_hash(), self.name);
         (fnv1a(text.as_bytes()) & !1) | (self.instance & 1)
     }
 
@@ -47,7 +47,7 @@ impl Agent {
 
     /// Returns a hash of the subject or, without one, of the address. An agent can choose its name,
     /// so space in the history is divided by this key first.
-    pub(super) fn owner(&self) -> u64 {
+    pub(super) fn owner_hash(&self) -> u64 {
         match self.address {
             _ if !self.subject.is_empty() => fnv1a(self.subject.as_bytes()),
             IpAddr::V4(address) => fnv1a(&address.octets()),
@@ -57,7 +57,7 @@ impl Agent {
     }
 
     /// Returns what stays the same when an agent restarts.
-    pub(super) fn source(&self) -> (&str, &str) {
+    pub(super) fn source_key(&self) -> (&str, &str) {
         (&self.subject, &self.name)
     }
 }
@@ -88,9 +88,9 @@ pub(super) struct Entry {
     pub(super) kind: Kind,
     pub(super) agent: Arc<Agent>,
     /// When the first occurrence began.
-    pub(super) first: Millis,
+    pub(super) first_started_at: Millis,
     /// When the latest occurrence began.
-    pub(super) last: Millis,
+    pub(super) last_started_at: Millis,
     /// The number of occurrences.
     pub(super) count: u64,
     /// When the latest occurrence ended, or `None` while the entry is open.
@@ -108,7 +108,7 @@ pub(super) struct Entry {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) struct TokenTimes {
     pub(super) expires: Millis,
-    pub(super) notice: Millis,
+    pub(super) warning_period: Millis,
 }
 
 impl Entry {

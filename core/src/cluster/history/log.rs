@@ -2,7 +2,7 @@
 
 use super::entry::{Agent, Entry, Kind, TokenTimes};
 use super::nodes::Nodes;
-use super::notice::Notice;
+use super::notification::Notification;
 use super::{Cause, Millis, Outage, millis};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -16,7 +16,7 @@ pub(super) struct Log {
     /// tunnels need not be an outage.
     pub(super) horizon: Millis,
     /// The latest webhook event for the endpoint.
-    pub(super) notice: Option<Notice>,
+    pub(super) notification: Option<Notification>,
     /// How often the endpoint's tenant had been deleted when this history began.
     pub(super) epoch: u64,
 }
@@ -39,8 +39,8 @@ impl Author {
             revision: 0,
             kind,
             agent,
-            first: self.now,
-            last: self.now,
+            first_started_at: self.now,
+            last_started_at: self.now,
             count: 1,
             end: None,
             cause: None,
@@ -53,7 +53,7 @@ impl Author {
 impl Log {
     /// Returns the time for a change of a tunnel. As with a Lamport clock, the change follows the
     /// recorded disconnections even if this node's clock is late.
-    pub(super) fn postdate(&self, now: Millis) -> Millis {
+    pub(super) fn ordered_timestamp(&self, now: Millis) -> Millis {
         let tunnels = self.entries.iter().filter(|entry| entry.kind == Kind::Tunnel);
         let ends = tunnels.filter_map(|entry| entry.end);
         ends.filter(|end| SKEW.contains(&end.saturating_sub(now))).max().map_or(now, |end| end + 1)
@@ -62,23 +62,26 @@ impl Log {
     /// Starts a period, unless the agent already has an open one of this kind on this node. A
     /// period that follows two short ones with the same cause is counted as a repetition of the
     /// latest, so that flapping needs little space.
-    pub(super) fn open(&mut self, by: Author, kind: Kind, agent: &Arc<Agent>) {
+    pub(super) fn open_period(&mut self, by: Author, kind: Kind, agent: &Arc<Agent>) {
         if self.find_open(by, kind, agent.instance).is_some() {
             return;
         }
         let is_similar = |entry: &&mut Entry| {
-            (entry.node, entry.kind, entry.agent.source()) == (by.node, kind, agent.source())
+            (entry.node, entry.kind, entry.agent.source_key())
+                == (by.node, kind, agent.source_key())
         };
         let mut closed: Vec<_> = self.entries.iter_mut().filter(is_similar).collect();
         closed.retain(|entry| entry.end.is_some());
         closed.sort_unstable_by_key(|entry| (entry.end, entry.serial));
         let is_short_before = |entry: &Entry, next: Millis| {
-            entry.end.is_some_and(|end| end < entry.last + FLAP && next < end + FLAP)
+            entry.end.is_some_and(|end| {
+                end < entry.last_started_at + FLAP_THRESHOLD && next < end + FLAP_THRESHOLD
+            })
         };
         if let Some(latest) = closed.pop().filter(|latest| is_short_before(latest, by.now))
             && (latest.count > 1
                 || closed.last().is_some_and(|before| {
-                    before.cause == latest.cause && is_short_before(before, latest.first)
+                    before.cause == latest.cause && is_short_before(before, latest.first_started_at)
                 }))
         {
             (latest.agent, latest.end) = (Arc::clone(agent), None);
@@ -90,15 +93,22 @@ impl Log {
     /// Ends the agent's open period of this kind on this node, if there is one.
     pub(super) fn close(&mut self, by: Author, kind: Kind, instance: u64, cause: Option<Cause>) {
         let Some(entry) = self.find_open(by, kind, instance) else { return };
-        let end = Some(by.now.max(entry.last));
+        let end = Some(by.now.max(entry.last_started_at));
         (entry.revision, entry.token) = (entry.revision + 1, None);
         if entry.count == 1 || entry.cause == cause {
             (entry.end, entry.cause) = (end, cause);
         } else {
             // The earlier repetitions keep their own cause.
-            entry.end = Some(entry.last);
-            let (first, new) = (entry.last, by.entry(kind, Arc::clone(&entry.agent)));
-            self.entries.push(Entry { first, last: first, end, cause, ..new });
+            entry.end = Some(entry.last_started_at);
+            let (first_started_at, new) =
+                (entry.last_started_at, by.entry(kind, Arc::clone(&entry.agent)));
+            self.entries.push(Entry {
+                first_started_at,
+                last_started_at: first_started_at,
+                end,
+                cause,
+                ..new
+            });
         }
     }
 
@@ -111,31 +121,31 @@ impl Log {
     }
 
     /// Returns the agent with this instance ID, if it has a tunnel to this node.
-    pub(super) fn connected(&mut self, by: Author, instance: u64) -> Option<Arc<Agent>> {
+    pub(super) fn connected_agent(&mut self, by: Author, instance: u64) -> Option<Arc<Agent>> {
         self.find_open(by, Kind::Tunnel, instance).map(|entry| Arc::clone(&entry.agent))
     }
 
     /// Records a refusal. Returns whether it only repeats an earlier one.
-    pub(super) fn refuse(&mut self, by: Author, mut agent: Agent, cause: Cause) -> bool {
+    pub(super) fn record_refusal(&mut self, by: Author, mut agent: Agent, cause: Cause) -> bool {
         let mut connected = 0;
         for entry in self.entries.iter().filter(|entry| entry.kind == Kind::Tunnel) {
-            if entry.agent.process() == agent.process() {
+            if entry.agent.process_key() == agent.process_key() {
                 agent.name.clone_from(&entry.agent.name);
                 agent.version.clone_from(&entry.agent.version);
             }
             if entry.agent.subject == agent.subject {
-                connected = connected.max(entry.last);
+                connected = connected.max(entry.last_started_at);
             }
         }
         // The holder of a refused token chooses everything except the subject.
         let is_same = |entry: &&mut Entry| {
             (entry.node, entry.kind, entry.cause) == (by.node, Kind::Refused, Some(cause))
                 && entry.agent.subject == agent.subject
-                && entry.last >= connected
+                && entry.last_started_at >= connected
         };
         if let Some(entry) = self.entries.iter_mut().find(is_same) {
             entry.repeat(by.now);
-            (entry.agent, entry.end) = (Arc::new(agent), Some(entry.last));
+            (entry.agent, entry.end) = (Arc::new(agent), Some(entry.last_started_at));
             return true;
         }
         let entry = by.entry(Kind::Refused, Arc::new(agent));
@@ -145,14 +155,14 @@ impl Log {
 
     /// Records an agent's account of an outage that has just ended. The accounts of a flapping
     /// agent are added up.
-    pub(super) fn report(&mut self, by: Author, agent: &Arc<Agent>, mut outage: Outage) {
+    pub(super) fn record_outage(&mut self, by: Author, agent: &Arc<Agent>, mut outage: Outage) {
         let is_flapping =
             self.find_open(by, Kind::Tunnel, agent.instance).is_some_and(|open| open.count > 1);
         let start = by.now.saturating_sub(millis(outage.duration));
         let is_recent = |entry: &&mut Entry| {
             (entry.node, entry.kind) == (by.node, Kind::Outage)
-                && entry.agent.source() == agent.source()
-                && entry.end.is_some_and(|end| by.now < end + 2 * FLAP)
+                && entry.agent.source_key() == agent.source_key()
+                && entry.end.is_some_and(|end| by.now < end + 2 * FLAP_THRESHOLD)
         };
         let recent = self.entries.iter_mut().filter(is_recent).max_by_key(|entry| entry.end);
         if let Some(entry) = recent.filter(|_| is_flapping) {
@@ -161,11 +171,17 @@ impl Log {
                 outage.add(cause, count);
             }
             entry.repeat(start);
-            (entry.end, entry.errors) = (Some(by.now.max(entry.last)), outage.errors);
+            (entry.end, entry.errors) = (Some(by.now.max(entry.last_started_at)), outage.errors);
         } else {
             let entry = by.entry(Kind::Outage, Arc::clone(agent));
             let (end, errors) = (Some(by.now), outage.errors);
-            self.entries.push(Entry { first: start, last: start, end, errors, ..entry });
+            self.entries.push(Entry {
+                first_started_at: start,
+                last_started_at: start,
+                end,
+                errors,
+                ..entry
+            });
         }
     }
 
@@ -183,26 +199,33 @@ impl Log {
                 }
                 true
             }
-            None => entry.node == nodes.me() || nodes.end_of(entry).is_some(),
+            None => entry.node == nodes.local_id() || nodes.end_of(entry).is_some(),
         });
-        let is_stale = |entry: &Entry| entry.node == nodes.me() && entry.end.is_none();
+        let is_stale = |entry: &Entry| entry.node == nodes.local_id() && entry.end.is_none();
         self.entries.extend(theirs.into_values().filter(|entry| !is_stale(entry)).cloned());
         self.horizon = self.horizon.max(other.horizon);
-        self.notice = self.notice.max(other.notice);
+        self.notification = self.notification.max(other.notification);
     }
 
     /// Returns which changes of this log are missing from `other`, the current record.
-    pub(super) fn missing_from(&self, other: &Self, me: InstanceId) -> Missing {
+    pub(super) fn missing_from(&self, other: &Self, me: InstanceId) -> MissingChanges {
         let mut theirs: SortedMap<_, _> = other.entries.iter().map(|it| (it.key(), it)).collect();
-        let mut missing = if self.notice > other.notice { Missing::Own } else { Missing::Nothing };
+        let mut missing = if self.notification > other.notification {
+            MissingChanges::Own
+        } else {
+            MissingChanges::Nothing
+        };
         for entry in &self.entries {
             if theirs.remove(&entry.key()).is_none_or(|other| other.revision < entry.revision) {
-                missing =
-                    missing.max(if entry.node == me { Missing::Own } else { Missing::Others });
+                missing = missing.max(if entry.node == me {
+                    MissingChanges::Own
+                } else {
+                    MissingChanges::Others
+                });
             }
         }
         let has_stale = theirs.values().any(|entry| entry.node == me && entry.end.is_none());
-        if has_stale { Missing::Own } else { missing }
+        if has_stale { MissingChanges::Own } else { missing }
     }
 
     fn find_open(&mut self, by: Author, kind: Kind, instance: u64) -> Option<&mut Entry> {
@@ -215,7 +238,7 @@ impl Log {
 
 /// Whose changes a version of a record lacks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum Missing {
+pub(super) enum MissingChanges {
     Nothing,
     Others,
     Own,
@@ -223,13 +246,13 @@ pub(super) enum Missing {
 
 impl Entry {
     fn repeat(&mut self, at: Millis) {
-        self.last = self.last.max(at);
+        self.last_started_at = self.last_started_at.max(at);
         (self.count, self.revision) = (self.count + 1, self.revision + 1);
     }
 }
 
 /// Periods that are shorter than this, and follow each other within this time, count as flapping.
-const FLAP: Millis = 60_000;
-/// The clock skew that [`Log::postdate`] covers. Closer clocks agree (`spec/clocks.md`), and the
-/// upper limit keeps a clock that is far ahead from affecting the entries of other nodes.
+const FLAP_THRESHOLD: Millis = 60_000;
+/// The clock skew that [`Log::ordered_timestamp`] covers. Closer clocks agree (`spec/clocks.md`),
+/// and the upper limit keeps a clock that is far ahead from affecting the entries of other nodes.
 const SKEW: core::ops::Range<Millis> = 5_000..3_600_000;

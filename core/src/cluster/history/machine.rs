@@ -4,9 +4,9 @@ use super::entry::{Agent, Kind as EntryKind, TokenTimes, truncated};
 use super::log::{Author, Log};
 use super::nodes::{Instance, Nodes, PeerState};
 use super::store::{Now, REPEAT_DELAY, Store, Urgency, kind_of};
-use super::strangers::{self, Stranger, Strangers};
+use super::unattributed::{self, UnattributedFailure, UnattributedFailures};
 use super::webhook::{Context, Delivery, Outcome, Webhook, WebhookOptions};
-use super::{Cause, Deletion, Millis, Observation, TunnelChange, Validity, millis};
+use super::{Cause, Deletion, Millis, Observation, TokenValidity, TunnelChange, millis};
 use crate::basics::id::InstanceId;
 use crate::basics::machine::{Machine, next_action};
 use crate::basics::prelude::*;
@@ -53,7 +53,7 @@ pub enum Input {
     Peer(InstanceId, PeerState),
     /// Whether any node has a tunnel for this endpoint.
     Online(EndpointId, bool),
-    /// The result of the [`Action::Deliver`] for this endpoint.
+    /// The result of the [`Action::DeliverWebhook`] for this endpoint.
     Delivered(EndpointId, Outcome),
     /// The tenant with this name was deleted, or a new tenant has taken the name.
     TenantDeleted(String, Deletion),
@@ -80,7 +80,7 @@ pub enum Action {
         expires: UnixTime,
     },
     /// Send a request to the webhook's receiver.
-    Deliver(Delivery),
+    DeliverWebhook(Delivery),
     /// Log an event.
     Event(Event),
 }
@@ -91,7 +91,7 @@ pub struct History {
     pub(super) store: Store,
     pub(super) nodes: Nodes,
     /// The failures on each node that belong to no endpoint.
-    pub(super) strangers: SortedMap<InstanceId, Strangers>,
+    pub(super) unattributed: SortedMap<InstanceId, UnattributedFailures>,
     /// The endpoints for which any node has a tunnel.
     pub(super) online: SortedSet<EndpointId>,
     /// This node's tunnels, from the oldest to the newest.
@@ -100,8 +100,8 @@ pub struct History {
     /// The number of changes that this node has made.
     changes: u64,
     timers: Timers<Timer>,
-    swept: Instant,
-    full: Throttle,
+    last_sweep: Instant,
+    full_warning_throttle: Throttle,
     retention: Duration,
     /// The wall-clock time at [`Instant::ZERO`].
     epoch: Millis,
@@ -119,9 +119,9 @@ struct Tunnel {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Timer {
     /// Write this node's record.
-    Instance,
+    WriteInstance,
     /// Write this node's strangers.
-    Strangers,
+    WriteUnattributed,
     /// Enforce the limits on age and size.
     Sweep,
 }
@@ -139,14 +139,14 @@ impl History {
         Self {
             store: Store::new(options.retention, options.budget, seed.fork("history").into_rng()),
             nodes: Nodes::new(me, Instance::new(name, options.webhook.is_some())),
-            strangers: SortedMap::new(),
+            unattributed: SortedMap::new(),
             online: SortedSet::new(),
             tunnels: SortedMap::new(),
             webhook: options.webhook.map(Webhook::new),
             changes: 0,
             timers: Timers::new(),
-            swept: now,
-            full: Throttle::default(),
+            last_sweep: now,
+            full_warning_throttle: Throttle::default(),
             retention: options.retention,
             epoch: unix_ms.saturating_sub(millis(now.since(Instant::ZERO))),
             clock: Monotonic::starting_at(now),
@@ -155,11 +155,11 @@ impl History {
     }
 
     pub(super) fn now(&self) -> Now {
-        self.at(self.clock.now())
+        self.to_unix_millis(self.clock.now())
     }
 
     /// Converts a monotonic time to wall-clock time.
-    pub(super) fn at(&self, instant: Instant) -> Now {
+    pub(super) fn to_unix_millis(&self, instant: Instant) -> Now {
         Now { instant, unix: self.epoch + millis(instant.since(Instant::ZERO)) }
     }
 
@@ -176,14 +176,15 @@ impl History {
 
     fn observe(&mut self, observation: Observation) {
         self.changes += 1;
-        let by = Author { node: self.nodes.me(), now: self.now().unix, serial: self.changes };
+        let by = Author { node: self.nodes.local_id(), now: self.now().unix, serial: self.changes };
         match observation {
             Observation::Tunnel(endpoint, _, TunnelChange::Opened(agent, ..))
-                if self.store.deletions.is_straggler(by.now, &endpoint, &agent) => {}
+                if self.store.deletions.was_admitted_before_deletion(by.now, &endpoint, &agent) => {
+            }
             Observation::Tunnel(endpoint, target, change) => {
-                let is_renewal = matches!(change, TunnelChange::Renewed(..));
+                let is_renewal = matches!(change, TunnelChange::TokenRenewed(..));
                 let mut log = self.store.get(&endpoint).unwrap_or_default();
-                let by = Author { now: log.postdate(by.now), ..by };
+                let by = Author { now: log.ordered_timestamp(by.now), ..by };
                 if self.apply(by, &mut log, (&endpoint, target), change).is_some() {
                     self.put(&endpoint, log, is_renewal);
                 }
@@ -191,14 +192,14 @@ impl History {
             Observation::Refused { endpoint, agent, cause, is_named } => {
                 let log = self.store.get(&endpoint).or_else(|| is_named.then(Log::default));
                 if let Some(mut log) = log {
-                    let is_repeat = log.refuse(by, agent, cause);
+                    let is_repeat = log.record_refusal(by, agent, cause);
                     self.put(&endpoint, log, is_repeat);
                 } else {
-                    let stranger = Stranger::new(agent.address, cause, false);
-                    self.add_stranger(stranger.with_claim(endpoint, &agent.subject));
+                    let stranger = UnattributedFailure::new(agent.address, cause, false);
+                    self.add_unattributed(stranger.with_claim(endpoint, &agent.subject));
                 }
             }
-            Observation::Stranger(stranger) => self.add_stranger(stranger),
+            Observation::Unattributed(stranger) => self.add_unattributed(stranger),
         }
     }
 
@@ -212,13 +213,16 @@ impl History {
         mut change: TunnelChange,
     ) -> Option<()> {
         let epoch = self.epoch;
-        let times = |token: Validity| TokenTimes {
+        let times = |token: TokenValidity| TokenTimes {
             expires: epoch + millis(token.expires.since(Instant::ZERO)),
-            notice: millis(token.notice),
+            warning_period: millis(token.warning_period),
         };
         if let TunnelChange::Opened(agent, ..) = &mut change {
             // An agent must not take over another agent's entry by claiming its instance ID.
-            if log.connected(by, agent.instance).is_some_and(|it| it.source() != agent.source()) {
+            if log
+                .connected_agent(by, agent.instance)
+                .is_some_and(|it| it.source_key() != agent.source_key())
+            {
                 agent.instance = agent.substitute_instance();
             }
             let instance = agent.instance;
@@ -232,15 +236,15 @@ impl History {
         match change {
             TunnelChange::Opened(agent, token, outage) => {
                 let agent = Arc::new(agent);
-                log.open(by, EntryKind::Tunnel, &agent);
-                log.update(by, &agent, token.filter(Validity::is_limited).map(times));
+                log.open_period(by, EntryKind::Tunnel, &agent);
+                log.update(by, &agent, token.filter(TokenValidity::is_limited).map(times));
                 if let Some(mut outage) = outage {
                     outage.duration = outage.duration.min(OUTAGE_MAX);
-                    log.report(by, &agent, outage);
+                    log.record_outage(by, &agent, outage);
                 }
             }
-            TunnelChange::Renewed(subject, token) => {
-                let agent = Arc::unwrap_or_clone(log.connected(by, instance)?);
+            TunnelChange::TokenRenewed(subject, token) => {
+                let agent = Arc::unwrap_or_clone(log.connected_agent(by, instance)?);
                 let agent = Arc::new(Agent { subject: truncated(&subject), ..agent });
                 log.update(by, &agent, token.is_limited().then(|| times(token)));
             }
@@ -255,13 +259,18 @@ impl History {
         if tunnels.is_empty() {
             self.tunnels.remove(endpoint);
         }
-        let (agent, cause) = (log.connected(by, instance)?, cause.filter(|_| state.is_none()));
+        let (agent, cause) =
+            (log.connected_agent(by, instance)?, cause.filter(|_| state.is_none()));
         for (kind, is_open) in [
             (EntryKind::Paused, state == Some(AgentState::Paused)),
             (EntryKind::Unhealthy, state == Some(AgentState::Unhealthy)),
             (EntryKind::Tunnel, state.is_some()),
         ] {
-            if is_open { log.open(by, kind, &agent) } else { log.close(by, kind, instance, cause) }
+            if is_open {
+                log.open_period(by, kind, &agent)
+            } else {
+                log.close(by, kind, instance, cause)
+            }
         }
         Some(())
     }
@@ -270,7 +279,7 @@ impl History {
         let (now, urgency) = (self.now(), if is_repeat { Urgency::Low } else { Urgency::High });
         self.store.put(now, &self.nodes, endpoint, log, urgency);
         if !self.tunnels.is_empty() {
-            self.set_timer(Timer::Instance, self.heartbeat());
+            self.set_timer(Timer::WriteInstance, self.heartbeat_interval());
         }
         self.after_change(endpoint);
     }
@@ -278,18 +287,22 @@ impl History {
     fn after_change(&mut self, endpoint: &EndpointId) {
         let now = self.clock.now();
         if let Some(webhook) = &mut self.webhook {
-            webhook.watch(now, endpoint);
+            webhook.on_history_change(now, endpoint);
         }
         if self.store.is_over_budget() {
             let pause = if self.store.is_overflowing() { SWEEP_PAUSE } else { SWEEP_INTERVAL_MIN };
-            self.set_timer(Timer::Sweep, (self.swept + pause).since(now));
+            self.set_timer(Timer::Sweep, (self.last_sweep + pause).since(now));
         }
     }
 
-    fn add_stranger(&mut self, stranger: Stranger) {
+    fn add_unattributed(&mut self, stranger: UnattributedFailure) {
         let now = self.now().unix;
-        let is_repeat = self.strangers.entry(self.nodes.me()).or_default().add(stranger, now);
-        self.set_timer(Timer::Strangers, if is_repeat { REPEAT_DELAY } else { STRANGER_DELAY });
+        let is_repeat =
+            self.unattributed.entry(self.nodes.local_id()).or_default().add(stranger, now);
+        self.set_timer(
+            Timer::WriteUnattributed,
+            if is_repeat { REPEAT_DELAY } else { UNATTRIBUTED_DELAY },
+        );
     }
 
     /// Removes the history of a deleted tenant. Its closing tunnels then find no entry to change.
@@ -298,10 +311,10 @@ impl History {
             return;
         }
         self.store.erase(self.clock.now(), name);
-        if let Some(own) = self.strangers.get_mut(&self.nodes.me())
-            && own.0.extract_if(.., |it| it.stranger.tenants().any(|one| one == name)).count() > 0
+        if let Some(own) = self.unattributed.get_mut(&self.nodes.local_id())
+            && own.0.extract_if(.., |it| it.failure.tenants().any(|one| one == name)).count() > 0
         {
-            self.set_timer(Timer::Strangers, Duration::ZERO);
+            self.set_timer(Timer::WriteUnattributed, Duration::ZERO);
         }
     }
 
@@ -322,42 +335,44 @@ impl History {
         }
         let (prefix, id) = core::str::from_utf8(&record.key).ok()?.split_once('/')?;
         let node = InstanceId(u64::from_str_radix(id, 16).ok()?);
-        match (prefix, node == self.nodes.me()) {
+        match (prefix, node == self.nodes.local_id()) {
             // Another node has declared this one dead.
-            (INSTANCE, true)
-                if Instance::decode(&value, expires)?.stopped != self.nodes.own.stopped =>
+            (INSTANCE_PREFIX, true)
+                if Instance::decode(&value, expires)?.stop_cause != self.nodes.local.stop_cause =>
             {
-                self.set_timer(Timer::Instance, Duration::ZERO);
+                self.set_timer(Timer::WriteInstance, Duration::ZERO);
             }
-            (INSTANCE, false) => {
+            (INSTANCE_PREFIX, false) => {
                 self.nodes.insert(node, Instance::decode(&value, expires)?);
-                self.elect();
+                self.elect_webhook_sender();
             }
-            (STRANGERS, false) => _ = self.strangers.insert(node, Strangers::decode(&value)?),
+            (UNATTRIBUTED_PREFIX, false) => {
+                _ = self.unattributed.insert(node, UnattributedFailures::decode(&value)?)
+            }
             _ => {}
         }
         Some(())
     }
 
-    fn elect(&mut self) {
+    fn elect_webhook_sender(&mut self) {
         if let Some(webhook) = &mut self.webhook {
-            webhook.set_sender(self.clock.now(), self.nodes.is_sender(), &self.store);
+            webhook.set_sender(self.clock.now(), self.nodes.is_webhook_sender(), &self.store);
         }
     }
 
-    fn fire(&mut self, timer: Timer) {
-        let (now, me) = (self.now(), self.nodes.me());
+    fn on_timer(&mut self, timer: Timer) {
+        let (now, me) = (self.now(), self.nodes.local_id());
         match timer {
-            Timer::Instance => {
-                self.nodes.own.seen = now.unix;
-                self.timers.set(Timer::Instance, now.instant + self.heartbeat());
-                let record = self.nodes.own.renew(now.unix + millis(self.retention));
-                self.write(INSTANCE, me, record);
+            Timer::WriteInstance => {
+                self.nodes.local.last_seen = now.unix;
+                self.timers.set(Timer::WriteInstance, now.instant + self.heartbeat_interval());
+                let record = self.nodes.local.renew(now.unix + millis(self.retention));
+                self.write(INSTANCE_PREFIX, me, record);
             }
-            Timer::Strangers => {
-                let lasts = strangers::RETENTION.min(millis(self.retention));
-                if let Some(own) = self.strangers.get(&me) {
-                    self.write(STRANGERS, me, (own.encode(), now.unix + lasts));
+            Timer::WriteUnattributed => {
+                let lasts = unattributed::RETENTION.min(millis(self.retention));
+                if let Some(own) = self.unattributed.get(&me) {
+                    self.write(UNATTRIBUTED_PREFIX, me, (own.encode(), now.unix + lasts));
                 }
             }
             Timer::Sweep => {
@@ -365,19 +380,21 @@ impl History {
                     self.store.refresh(now, endpoint);
                 }
                 // A node that is not ready does not know which endpoints are online.
-                let is_ready = self.nodes.own.started > 0;
+                let is_ready = self.nodes.local.started > 0;
                 let is_offline =
                     |id: &EndpointId| !self.online.contains(id) && !self.tunnels.contains_key(id);
                 if let Some(endpoint) = self.store.sweep(now, |id| is_ready && is_offline(id)).pop()
-                    && let Some(suppressed) = self.full.admit(now.instant, SWEEP_INTERVAL)
+                    && let Some(suppressed) =
+                        self.full_warning_throttle.admit(now.instant, SWEEP_INTERVAL)
                 {
                     let event = Event::HistoryFull { endpoint, suppressed };
                     self.actions.push_back(Action::Event(event));
                 }
                 self.nodes.expire(now.unix);
-                let is_recent = |last: Millis| now.unix < last + strangers::RETENTION;
-                self.strangers.retain(|_, all| all.0.iter().any(|series| is_recent(series.last)));
-                self.swept = now.instant;
+                let is_recent = |last: Millis| now.unix < last + unattributed::RETENTION;
+                self.unattributed
+                    .retain(|_, all| all.0.iter().any(|series| is_recent(series.last_seen)));
+                self.last_sweep = now.instant;
                 self.timers.set(Timer::Sweep, now.instant + self.sweep_interval());
             }
         }
@@ -400,9 +417,9 @@ impl History {
 
     /// Returns how often the node rewrites its own record. If all nodes die together, that record
     /// is the only evidence of when its tunnels closed.
-    fn heartbeat(&self) -> Duration {
-        let nodes = u32::try_from(self.nodes.live()).unwrap_or(u32::MAX);
-        let busy = if self.tunnels.is_empty() { Duration::MAX } else { HEARTBEAT * nodes };
+    fn heartbeat_interval(&self) -> Duration {
+        let nodes = u32::try_from(self.nodes.live_count()).unwrap_or(u32::MAX);
+        let busy = if self.tunnels.is_empty() { Duration::MAX } else { HEARTBEAT_INTERVAL * nodes };
         busy.min((self.retention / 4).max(Duration::from_secs(1)))
     }
 
@@ -433,9 +450,9 @@ impl Machine for History {
                 let unix = self.now().unix;
                 if let Some(instance) = self.nodes.update(node, state, unix) {
                     let record = instance.renew(unix + millis(self.retention));
-                    self.write(INSTANCE, node, record);
+                    self.write(INSTANCE_PREFIX, node, record);
                 }
-                self.elect();
+                self.elect_webhook_sender();
             }
             Input::Online(endpoint, is_online) => {
                 let online = &mut self.online;
@@ -445,30 +462,30 @@ impl Machine for History {
                     online.remove(&endpoint)
                 };
                 if let Some(webhook) = self.webhook.as_mut().filter(|_| changed) {
-                    webhook.change(now, &endpoint, is_online);
+                    webhook.on_state_change(now, &endpoint, is_online);
                 }
             }
             Input::Delivered(endpoint, outcome) => {
-                self.with_webhook(|webhook, cx| webhook.finish(cx, &endpoint, outcome));
+                self.with_webhook(|webhook, cx| webhook.finish_delivery(cx, &endpoint, outcome));
             }
             Input::TenantDeleted(name, deletion) => self.erase(&name, deletion),
             Input::Ready => {
-                self.nodes.own.started = self.now().unix.max(1);
-                self.fire(Timer::Instance);
+                self.nodes.local.started = self.now().unix.max(1);
+                self.on_timer(Timer::WriteInstance);
                 self.set_timer(Timer::Sweep, self.sweep_interval());
-                self.elect();
+                self.elect_webhook_sender();
             }
             Input::Drain => {
-                self.nodes.own.stopped = Some(Cause::NodeDrained);
-                self.set_timer(Timer::Instance, Duration::ZERO);
-                self.elect();
+                self.nodes.local.stop_cause = Some(Cause::NodeDrained);
+                self.set_timer(Timer::WriteInstance, Duration::ZERO);
+                self.elect_webhook_sender();
             }
             Input::Stop => {
-                self.nodes.own.stopped = Some(Cause::NodeDrained);
-                self.fire(Timer::Instance);
-                self.fire(Timer::Strangers);
-                self.store.flush(self.at(now), &self.nodes, true, &mut self.actions);
-                self.elect();
+                self.nodes.local.stop_cause = Some(Cause::NodeDrained);
+                self.on_timer(Timer::WriteInstance);
+                self.on_timer(Timer::WriteUnattributed);
+                self.store.flush(self.to_unix_millis(now), &self.nodes, true, &mut self.actions);
+                self.elect_webhook_sender();
             }
         }
     }
@@ -476,10 +493,10 @@ impl Machine for History {
     fn tick(&mut self, now: Instant) {
         let now = self.clock.advance(now);
         while let Some(timer) = self.timers.pop(now) {
-            self.fire(timer);
+            self.on_timer(timer);
         }
         self.with_webhook(Webhook::tick);
-        self.store.flush(self.at(now), &self.nodes, false, &mut self.actions);
+        self.store.flush(self.to_unix_millis(now), &self.nodes, false, &mut self.actions);
     }
 
     fn poll(&mut self) -> Option<Action> {
@@ -493,13 +510,13 @@ impl Machine for History {
 }
 
 /// The key prefix of a node's record.
-const INSTANCE: &str = "node";
+const INSTANCE_PREFIX: &str = "node";
 /// The key prefix of a node's strangers.
-const STRANGERS: &str = "strangers";
+const UNATTRIBUTED_PREFIX: &str = "strangers";
 /// The interval between two heartbeats in the cluster.
-const HEARTBEAT: Duration = Duration::from_secs(10);
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(10);
 /// The delay before a new stranger is written, which limits the rate of these writes.
-const STRANGER_DELAY: Duration = Duration::from_secs(2);
+const UNATTRIBUTED_DELAY: Duration = Duration::from_secs(2);
 const SWEEP_INTERVAL: Duration = Duration::from_hours(1);
 /// The interval between sweeps while the history exceeds its budget.
 const SWEEP_INTERVAL_MIN: Duration = Duration::from_secs(30);

@@ -9,33 +9,33 @@
 //! readers treat its open entries as closed. The death of a node therefore changes one record,
 //! however many tunnels the node had.
 
+mod agent_report;
 mod budget;
 mod cause;
 mod codec;
 mod deletions;
 mod entry;
-mod introduction;
 mod log;
 mod machine;
 mod nodes;
-mod notice;
+mod notification;
 mod observation;
 mod schedule;
 mod store;
-mod strangers;
 mod summary;
 mod trim;
+mod unattributed;
 pub(crate) mod view;
 mod webhook;
 
+pub use agent_report::{AgentReport, Outage};
 pub use cause::Cause;
 pub use deletions::Deletion;
 pub use entry::Agent;
-pub use introduction::{Introduction, Outage};
 pub use machine::{Action, History, Input, Options};
 pub use nodes::PeerState;
-pub use observation::{Observation, TunnelChange, Validity};
-pub use strangers::Stranger;
+pub use observation::{Observation, TokenValidity, TunnelChange};
+pub use unattributed::UnattributedFailure;
 pub use webhook::{Delivery, Outcome, WebhookOptions};
 
 use core::time::Duration;

@@ -27,9 +27,9 @@ pub(super) struct Instance {
     /// When the node became ready, or 0.
     pub(super) started: Millis,
     /// When the node last wrote the record, or when it stopped.
-    pub(super) seen: Millis,
+    pub(super) last_seen: Millis,
     /// Why the node has stopped or is stopping.
-    pub(super) stopped: Option<Cause>,
+    pub(super) stop_cause: Option<Cause>,
     pub(super) has_webhook: bool,
     /// When the record expires.
     expires: Millis,
@@ -37,7 +37,14 @@ pub(super) struct Instance {
 
 impl Instance {
     pub(super) fn new(name: &str, has_webhook: bool) -> Self {
-        Self { name: name.into(), started: 0, seen: 0, stopped: None, has_webhook, expires: 0 }
+        Self {
+            name: name.into(),
+            started: 0,
+            last_seen: 0,
+            stop_cause: None,
+            has_webhook,
+            expires: 0,
+        }
     }
 
     /// Returns the value and the expiry of the record's next version. The expiry never moves
@@ -46,10 +53,10 @@ impl Instance {
         self.expires = self.expires.max(expires);
         let mut out = Writer::new();
         out.text(&self.name);
-        out.number(self.started);
-        out.number(self.seen);
-        out.cause(self.stopped);
-        out.byte(u8::from(self.has_webhook));
+        out.write_varint(self.started);
+        out.write_varint(self.last_seen);
+        out.write_cause(self.stop_cause);
+        out.write_u8(u8::from(self.has_webhook));
         (out.0, self.expires)
     }
 
@@ -57,10 +64,10 @@ impl Instance {
         let mut from = Reader::new(value)?;
         Some(Self {
             name: from.text()?,
-            started: from.number()?,
-            seen: from.number()?,
-            stopped: optional_cause(from.byte()?),
-            has_webhook: from.byte()? != 0,
+            started: from.read_varint()?,
+            last_seen: from.read_varint()?,
+            stop_cause: optional_cause(from.read_u8()?),
+            has_webhook: from.read_u8()? != 0,
             expires,
         })
     }
@@ -69,16 +76,16 @@ impl Instance {
 /// The instances that have a record, and the other nodes that are live.
 #[derive(Debug)]
 pub(super) struct Nodes {
-    me: InstanceId,
-    pub(super) own: Instance,
+    local_id: InstanceId,
+    pub(super) local: Instance,
     others: SortedMap<InstanceId, Instance>,
     /// The live nodes, and since when each has been suspected.
     live: SortedMap<InstanceId, Option<Millis>>,
 }
 
 impl Nodes {
-    pub(super) const fn new(me: InstanceId, own: Instance) -> Self {
-        Self { me, own, others: SortedMap::new(), live: SortedMap::new() }
+    pub(super) const fn new(local_id: InstanceId, local: Instance) -> Self {
+        Self { local_id, local, others: SortedMap::new(), live: SortedMap::new() }
     }
 
     pub(super) fn insert(&mut self, node: InstanceId, instance: Instance) {
@@ -103,11 +110,11 @@ impl Nodes {
         };
         let suspected = self.live.remove(&node)?;
         let instance = self.others.get_mut(&node)?;
-        if instance.stopped == Some(Cause::NodeDied) {
+        if instance.stop_cause == Some(Cause::NodeDied) {
             return None;
         }
-        instance.seen = instance.seen.max(suspected.unwrap_or(now));
-        instance.stopped.get_or_insert(cause);
+        instance.last_seen = instance.last_seen.max(suspected.unwrap_or(now));
+        instance.stop_cause.get_or_insert(cause);
         Some(instance)
     }
 
@@ -116,24 +123,25 @@ impl Nodes {
         self.others.retain(|node, it| it.expires > now || self.live.contains_key(node));
     }
 
-    pub(super) const fn me(&self) -> InstanceId {
-        self.me
+    pub(super) const fn local_id(&self) -> InstanceId {
+        self.local_id
     }
 
     /// Returns the number of live nodes, including this one.
-    pub(super) fn live(&self) -> usize {
+    pub(super) fn live_count(&self) -> usize {
         self.live.len() + 1
     }
 
     pub(super) fn name(&self, node: InstanceId) -> Option<&str> {
-        let instance = if node == self.me { Some(&self.own) } else { self.others.get(&node) };
+        let instance =
+            if node == self.local_id { Some(&self.local) } else { self.others.get(&node) };
         instance.map(|instance| &*instance.name)
     }
 
     /// Returns when and why an entry ended, or `None` if it is open and its node is live.
     pub(super) fn end_of(&self, entry: &Entry) -> Option<(Millis, Option<Cause>)> {
         let closed = entry.end.map(|end| (end, entry.cause));
-        closed.or_else(|| self.end_of_open(entry.node, entry.last))
+        closed.or_else(|| self.end_of_open(entry.node, entry.last_started_at))
     }
 
     /// Returns when and why an entry that `node` opened at `start` ended, unless the node is live.
@@ -145,35 +153,36 @@ impl Nodes {
         if self.is_live(node) {
             return None;
         }
-        let (seen, cause) = self.others.get(&node).map_or((0, None), |it| (it.seen, it.stopped));
+        let (seen, cause) =
+            self.others.get(&node).map_or((0, None), |it| (it.last_seen, it.stop_cause));
         Some((seen.max(start), cause.or(Some(Cause::NodeDied))))
     }
 
     pub(super) fn is_live(&self, node: InstanceId) -> bool {
-        node == self.me || self.live.contains_key(&node)
+        node == self.local_id || self.live.contains_key(&node)
     }
 
     /// Iterates over the instances that are no longer live, with the reason.
     pub(super) fn stopped(&self) -> impl Iterator<Item = (&Instance, Cause)> {
         let stopped = self.others.iter().filter(|(node, _)| !self.live.contains_key(node));
-        stopped.map(|(_, instance)| (instance, instance.stopped.unwrap_or(Cause::NodeDied)))
+        stopped.map(|(_, instance)| (instance, instance.stop_cause.unwrap_or(Cause::NodeDied)))
     }
 
     /// Returns whether this node is the oldest live node that has a webhook and is not stopping.
-    pub(super) fn is_sender(&self) -> bool {
+    pub(super) fn is_webhook_sender(&self) -> bool {
         let can_send = |it: &Instance| {
-            it.has_webhook && it.started > 0 && it.stopped != Some(Cause::NodeDrained)
+            it.has_webhook && it.started > 0 && it.stop_cause != Some(Cause::NodeDrained)
         };
         let is_older = |node: &InstanceId| {
             let other = self.others.get(node).filter(|other| can_send(other));
-            other.is_some_and(|other| (other.started, *node) < (self.own.started, self.me))
+            other.is_some_and(|other| (other.started, *node) < (self.local.started, self.local_id))
         };
-        can_send(&self.own) && !self.live.keys().any(is_older)
+        can_send(&self.local) && !self.live.keys().any(is_older)
     }
 
     /// Returns since when any node has had a webhook.
     pub(super) fn webhook_since(&self) -> Millis {
         let others = self.others.values().filter(|it| it.has_webhook && it.started > 0);
-        others.fold(self.own.started, |since, instance| since.min(instance.started))
+        others.fold(self.local.started, |since, instance| since.min(instance.started))
     }
 }

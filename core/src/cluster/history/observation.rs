@@ -1,6 +1,6 @@
 //! What workers report to the history.
 
-use super::{Agent, Cause, Outage, Stranger};
+use super::{Agent, Cause, Outage, UnattributedFailure};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::routing::{AgentState, EndpointId, Target};
@@ -24,16 +24,16 @@ pub enum Observation {
         is_named: bool,
     },
     /// A connection failed that cannot be attributed to an endpoint.
-    Stranger(Stranger),
+    Unattributed(UnattributedFailure),
 }
 
 /// A step in the life of a tunnel.
 #[derive(Clone, Debug)]
 pub enum TunnelChange {
     /// The tunnel has started serving.
-    Opened(Agent, Option<Validity>, Option<Outage>),
+    Opened(Agent, Option<TokenValidity>, Option<Outage>),
     /// The agent has replaced its token with one for this subject.
-    Renewed(String, Validity),
+    TokenRenewed(String, TokenValidity),
     /// The agent was paused or resumed, or the health of its service changed.
     State(AgentState),
     /// The tunnel has stopped serving.
@@ -42,14 +42,14 @@ pub enum TunnelChange {
 
 /// The lifetime of a tunnel's token.
 #[derive(Clone, Copy, Debug)]
-pub struct Validity {
+pub struct TokenValidity {
     /// When the token expires.
     pub expires: Instant,
     /// How long before that time the token counts as expiring soon.
-    pub notice: Duration,
+    pub warning_period: Duration,
 }
 
-impl Validity {
+impl TokenValidity {
     /// Returns whether the token ever expires.
     pub(super) fn is_limited(&self) -> bool {
         self.expires < Instant::NEVER

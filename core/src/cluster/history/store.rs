@@ -1,8 +1,8 @@
 //! The histories of all endpoints, and the pacing and size limits of their records.
 
-use super::budget::{CAPACITY_MAX, Plan, Usage};
+use super::budget::{CAPACITY_MAX, EvictionPlan, Usage};
 use super::deletions::Deletions;
-use super::log::{Log, Missing};
+use super::log::{Log, MissingChanges};
 use super::machine::Action;
 use super::nodes::Nodes;
 use super::schedule::Schedule;
@@ -50,7 +50,7 @@ struct Slot {
     summary: Summary,
     expires: Millis,
     /// How far the value exceeded its capacity after it was trimmed, in bytes.
-    excess: usize,
+    excess_bytes: usize,
     /// Whether the record must be written even if trimming removes nothing.
     is_changed: bool,
     /// The earliest time at which this node writes the record again.
@@ -91,7 +91,7 @@ impl Store {
         urgency: Urgency,
     ) {
         log.epoch = log.epoch.max(self.deletions.epoch(endpoint));
-        log.trim(nodes, self.oldest(now), self.capacity(endpoint));
+        log.trim(nodes, self.retention_cutoff(now), self.capacity(endpoint));
         self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
         let delay = match urgency {
             Urgency::High => Duration::ZERO,
@@ -125,12 +125,12 @@ impl Store {
             // forever.
             let Some(theirs) = &theirs else { return };
             log.merge(theirs, nodes);
-            log.trim(nodes, self.oldest(now), self.capacity(endpoint));
-            let delay = match log.missing_from(theirs, nodes.me()) {
-                Missing::Nothing => None,
-                Missing::Own => Some(Duration::ZERO),
+            log.trim(nodes, self.retention_cutoff(now), self.capacity(endpoint));
+            let delay = match log.missing_from(theirs, nodes.local_id()) {
+                MissingChanges::Nothing => None,
+                MissingChanges::Own => Some(Duration::ZERO),
                 // The node whose entries are missing normally writes first.
-                Missing::Others => Some(REPAIR_DELAY + self.jitter(REPAIR_DELAY)),
+                MissingChanges::Others => Some(REPAIR_DELAY + self.jitter(REPAIR_DELAY)),
             };
             if let Some(delay) = delay {
                 self.set(endpoint, log.encode().into(), &log, now.unix + self.retention);
@@ -206,7 +206,7 @@ impl Store {
         let (mut log, capacity) =
             (Log::decode(&slot.value).unwrap_or_default(), self.capacity(endpoint));
         let count = log.entries.len();
-        log.trim(nodes, self.oldest(now), capacity);
+        log.trim(nodes, self.retention_cutoff(now), capacity);
         let is_changed = slot.is_changed || log.entries.len() < count;
         let ends = log.entries.iter().map(|it| nodes.end_of(it).map_or(now.unix, |end| end.0));
         let (value, expires): (Arc<[u8]>, _) = if is_changed {
@@ -215,7 +215,7 @@ impl Store {
             (Arc::clone(&slot.value), slot.expires)
         };
         let slot = self.set(endpoint, Arc::clone(&value), &log, expires);
-        (slot.excess, slot.is_changed) = (value.len().saturating_sub(capacity), false);
+        (slot.excess_bytes, slot.is_changed) = (value.len().saturating_sub(capacity), false);
         slot.next_write = Some(now.instant + WRITE_INTERVAL);
         (value, expires, is_changed)
     }
@@ -239,17 +239,17 @@ impl Store {
         self.slots
             .retain(|endpoint, slot| slot.expires > now.unix || self.dirty.contains(endpoint));
         self.cost = self.slots.iter().map(|(id, slot)| cost(id, slot.value.len())).sum();
-        let mut plan = Plan::default();
+        let mut plan = EvictionPlan::default();
         if self.is_over_budget() {
             let usages = self.slots.iter().map(|(endpoint, slot)| Usage {
                 endpoint,
                 owner: slot.summary.owner,
                 expires: slot.expires,
                 cost: cost(endpoint, slot.value.len()),
-                fixed_cost: cost(endpoint, slot.excess.max(OPEN_SIZE)),
+                fixed_cost: cost(endpoint, slot.excess_bytes.max(OPEN_SIZE)),
                 is_evictable: is_evictable(endpoint),
             });
-            plan = Plan::new(usages.collect(), self.budget);
+            plan = EvictionPlan::new(usages.collect(), self.budget);
         }
         for endpoint in &plan.evicted {
             self.remove(endpoint);
@@ -295,7 +295,7 @@ impl Store {
     }
 
     /// Returns the time before which entries have expired.
-    pub(super) const fn oldest(&self, now: Now) -> Millis {
+    pub(super) const fn retention_cutoff(&self, now: Now) -> Millis {
         now.unix.saturating_sub(self.retention)
     }
 
@@ -320,7 +320,7 @@ impl Store {
         self.cost -= self.slots.get(endpoint).map_or(0, |slot| cost(endpoint, slot.value.len()));
         let slot = self.slots.entry(endpoint.clone()).or_default();
         if slot.value != value {
-            (slot.summary, slot.excess) = (Summary::of(log), 0);
+            (slot.summary, slot.excess_bytes) = (Summary::from_log(log), 0);
         }
         (slot.value, slot.expires) = (value, expires);
         slot

@@ -12,21 +12,22 @@ use crate::basics::sorted_set::SortedSet;
 /// A summary of one version of a [`Log`].
 #[derive(Default, Debug)]
 pub(super) struct Summary {
-    /// The [owner](Agent::owner) of the newest tunnel, or of the newest entry if there is no tunnel.
+    /// The [owner](Agent::owner_hash) of the newest tunnel, or of the newest entry if there is no
+    /// tunnel.
     pub(super) owner: u64,
     /// The addresses of all tunnels.
     pub(super) addresses: Box<[IpAddr]>,
     /// The times of the first and the latest refusal.
-    pub(super) refused: Option<(Millis, Millis)>,
+    pub(super) refusal_times: Option<(Millis, Millis)>,
     /// The reason of the latest refusal.
     pub(super) refusal: Option<Cause>,
     /// The start of the oldest entry.
-    pub(super) first: Millis,
+    pub(super) oldest_start: Millis,
     pub(super) epoch: u64,
     /// The entries that their nodes have not closed.
     open: Box<[OpenEntry]>,
     /// The latest end of a tunnel that its node has closed, and the reason.
-    closed: Option<(Millis, Option<Cause>)>,
+    last_close: Option<(Millis, Option<Cause>)>,
 }
 
 /// The fields of an open [`Entry`] that describe its agent.
@@ -40,24 +41,28 @@ pub(super) struct OpenEntry {
 }
 
 impl Summary {
-    pub(super) fn of(log: &Log) -> Self {
+    pub(super) fn from_log(log: &Log) -> Self {
         let of_kind = |kind| log.entries.iter().filter(move |entry| entry.kind == kind);
-        let newest = log.entries.iter().max_by_key(|it| (it.kind == Kind::Tunnel, it.last));
+        let newest =
+            log.entries.iter().max_by_key(|it| (it.kind == Kind::Tunnel, it.last_started_at));
         let addresses: SortedSet<_> = of_kind(Kind::Tunnel).map(|it| it.agent.address).collect();
-        let refusals = of_kind(Kind::Refused).map(|entry| (entry.first, entry.last));
+        let refusals =
+            of_kind(Kind::Refused).map(|entry| (entry.first_started_at, entry.last_started_at));
         let open = |entry: &Entry| {
-            let Entry { node, kind, last, token, .. } = *entry;
+            let Entry { node, kind, last_started_at: last, token, .. } = *entry;
             OpenEntry { node, kind, agent: Arc::clone(&entry.agent), last, token }
         };
         Self {
-            owner: newest.map_or(0, |entry| entry.agent.owner()),
+            owner: newest.map_or(0, |entry| entry.agent.owner_hash()),
             addresses: addresses.into_iter().collect(),
-            refused: refusals.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))),
-            refusal: of_kind(Kind::Refused).max_by_key(|it| it.last).and_then(|it| it.cause),
-            first: log.entries.iter().map(|entry| entry.first).min().unwrap_or(0),
+            refusal_times: refusals.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))),
+            refusal: of_kind(Kind::Refused)
+                .max_by_key(|it| it.last_started_at)
+                .and_then(|it| it.cause),
+            oldest_start: log.entries.iter().map(|entry| entry.first_started_at).min().unwrap_or(0),
             epoch: log.epoch,
             open: log.entries.iter().filter(|entry| entry.end.is_none()).map(open).collect(),
-            closed: of_kind(Kind::Tunnel).filter_map(|it| Some((it.end?, it.cause))).max(),
+            last_close: of_kind(Kind::Tunnel).filter_map(|it| Some((it.end?, it.cause))).max(),
         }
     }
 
@@ -69,11 +74,11 @@ impl Summary {
     /// Returns when and why the last tunnel closed or, without one, an agent was refused. Returns
     /// `None` while a tunnel is recorded as open.
     pub(super) fn end(&self, nodes: &Nodes) -> Option<(Millis, Cause)> {
-        let mut last = self.closed;
+        let mut last = self.last_close;
         for tunnel in self.open.iter().filter(|entry| entry.kind == Kind::Tunnel) {
             last = last.max(Some(nodes.end_of_open(tunnel.node, tunnel.last)?));
         }
-        let (at, cause) = last.or_else(|| Some((self.refused?.0, self.refusal)))?;
+        let (at, cause) = last.or_else(|| Some((self.refusal_times?.0, self.refusal)))?;
         Some((at, cause.unwrap_or(Cause::Unknown)))
     }
 
@@ -82,8 +87,8 @@ impl Summary {
     pub(super) fn offline_since(&self, nodes: &Nodes, now: Millis) -> Option<Millis> {
         let tunnels = self.open.iter().filter(|entry| entry.kind == Kind::Tunnel);
         let ends = tunnels.map(|it| nodes.end_of_open(it.node, it.last).map_or(now, |end| end.0));
-        ends.chain(self.closed.map(|end| end.0))
+        ends.chain(self.last_close.map(|end| end.0))
             .max()
-            .or_else(|| self.refused.map(|(first, _)| first))
+            .or_else(|| self.refusal_times.map(|(first, _)| first))
     }
 }

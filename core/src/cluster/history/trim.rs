@@ -24,13 +24,13 @@ impl Log {
                 Some(_) => {}
             }
         }
-        open.sort_unstable_by_key(|entry| (entry.first, entry.key()));
+        open.sort_unstable_by_key(|entry| (entry.first_started_at, entry.key()));
         // An entry pays for its node and its agent unless an earlier entry has them too.
         let (mut known_nodes, mut known_agents) = (SortedSet::new(), SortedSet::new());
         let mut size = |entry: &Entry| {
             let node = if known_nodes.insert(entry.node) { 8 } else { 0 };
             let is_new = known_agents.insert(Arc::clone(&entry.agent));
-            entry.size() + node + if is_new { entry.agent.size() } else { 0 }
+            entry.max_encoded_len() + node + if is_new { entry.agent.max_encoded_len() } else { 0 }
         };
         let mut used = 0;
         self.entries.extend(open.into_iter().take_while(|entry| {
@@ -56,8 +56,8 @@ impl Log {
 /// displace the current one.
 fn by_priority(mut entries: Vec<(Millis, Entry)>) -> Vec<(Millis, Entry)> {
     entries.sort_unstable_by_key(|(end, entry)| Reverse((*end, entry.key())));
-    let owners = round_robin(&entries, Agent::owner);
-    let agents = round_robin(&entries, |agent| (agent.owner(), agent.name.as_str()));
+    let owners = round_robin(&entries, Agent::owner_hash);
+    let agents = round_robin(&entries, |agent| (agent.owner_hash(), agent.name.as_str()));
     let turns = owners.into_iter().zip(agents).enumerate();
     let order = turns.flat_map(|(newest, (owner, agent))| [newest, owner, agent]);
     let mut entries: Vec<_> = entries.into_iter().map(Some).collect();

@@ -4,7 +4,7 @@
 use super::{Entry, Object};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::records::{self, Kind, NEVER};
+use crate::cluster::records::{self, Kind, NEVER_EXPIRES};
 use serde::{Deserialize, Serialize};
 
 /// A custom domain that the operator has assigned, or a tenant's claim to one.
@@ -32,10 +32,10 @@ pub(crate) struct Claim {
 
 /// Whether the DNS records of an assigned name lead to the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Reach {
+pub(crate) enum DnsStatus {
     /// They have not done so since the name was assigned.
-    Never,
-    Reached,
+    NeverVerified,
+    Verified,
     /// They have done so before.
     Lost,
 }
@@ -66,25 +66,25 @@ impl Entry<Domain> {
     }
 }
 
-impl Reach {
+impl DnsStatus {
     pub(crate) fn read(records: &records::Machine, host: &str) -> Self {
-        match records.get(Kind::DOMAIN, reach_key(host).as_bytes()) {
-            None => Self::Never,
-            Some(b"reached") => Self::Reached,
+        match records.get(Kind::DOMAIN, dns_status_key(host).as_bytes()) {
+            None => Self::NeverVerified,
+            Some(b"reached") => Self::Verified,
             Some(_) => Self::Lost,
         }
     }
 
     /// Returns whether DNS has led to the cluster, and for a wildcard has delegated its challenges.
     pub(crate) fn allows_certificate(records: &records::Machine, host: &str) -> bool {
-        let has_reached = |subject: &str| Self::read(records, subject) != Self::Never;
+        let has_reached = |subject: &str| Self::read(records, subject) != Self::NeverVerified;
         has_reached(host) && (!host.starts_with('*') || has_reached(&challenge_subject(host)))
     }
 
     /// Deletes the results for a name that has lost its holder.
     pub(crate) fn forget(records: &mut records::Machine, host: &str) {
-        Self::Never.write(records, host);
-        Self::Never.write(records, &challenge_subject(host));
+        Self::NeverVerified.write(records, host);
+        Self::NeverVerified.write(records, &challenge_subject(host));
     }
 
     /// Stores this state if it is new. The next check repeats a write that fails.
@@ -92,11 +92,11 @@ impl Reach {
         if self == Self::read(records, host) {
             return;
         }
-        let key = reach_key(host).into_bytes();
+        let key = dns_status_key(host).into_bytes();
         _ = match self {
-            Self::Never => records.delete_until(Kind::DOMAIN, &key, UnixTime::from_unix(0)),
-            Self::Reached => records.put(Kind::DOMAIN, &key, b"reached", NEVER),
-            Self::Lost => records.put(Kind::DOMAIN, &key, b"lost", NEVER),
+            Self::NeverVerified => records.delete_until(Kind::DOMAIN, &key, UnixTime::from_unix(0)),
+            Self::Verified => records.put(Kind::DOMAIN, &key, b"reached", NEVER_EXPIRES),
+            Self::Lost => records.put(Kind::DOMAIN, &key, b"lost", NEVER_EXPIRES),
         };
     }
 }
@@ -106,7 +106,7 @@ pub(crate) fn claim_key(host: &str, tenant: &str) -> String {
     format!("{host},{tenant}")
 }
 
-/// Returns the name under which the [`Reach`] of a wildcard's challenge record is stored.
+/// Returns the name under which the [`DnsStatus`] of a wildcard's challenge record is stored.
 pub(crate) fn challenge_subject(host: &str) -> String {
     format!("~{host}")
 }
@@ -117,6 +117,6 @@ pub(crate) fn split_key(key: &str) -> (&str, Option<&str>) {
     key.split_once(',').map_or((key, None), |(host, tenant)| (host, Some(tenant)))
 }
 
-fn reach_key(host: &str) -> String {
+fn dns_status_key(host: &str) -> String {
     format!("~{host}")
 }

@@ -1,11 +1,11 @@
 //! Decides which domain or claim holds each host name.
 
-use super::domain::{Claim, Reach, split_key};
+use super::domain::{Claim, DnsStatus, split_key};
 use super::{Domain, Entry, Registry, epoch, owner};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::sorted_set::SortedSet;
-use crate::cluster::records::{self, NEVER, Record};
+use crate::cluster::records::{self, NEVER_EXPIRES, Record};
 use crate::routing::EndpointId;
 use core::ops::Bound;
 
@@ -28,12 +28,12 @@ impl DomainIndex {
         registry: &mut Registry,
     ) {
         let (host, _) = split_key(record.key_text());
-        self.changed.extend(self.holder(host).map(String::from));
+        self.changed.extend(self.routing_entry_key(host).map(String::from));
         self.decode(record, registry);
-        self.changed.extend(self.holder(host).map(String::from));
-        let new = self.holder(host).and_then(|key| self.endpoint(key)).cloned();
-        let has_reached = Reach::allows_certificate(records, host);
-        registry.reached.set(host, new.clone().filter(|_| has_reached));
+        self.changed.extend(self.routing_entry_key(host).map(String::from));
+        let new = self.routing_entry_key(host).and_then(|key| self.endpoint(key)).cloned();
+        let has_reached = DnsStatus::allows_certificate(records, host);
+        registry.verified_domains.set(host, new.clone().filter(|_| has_reached));
         let old = registry.domains.get(host).cloned();
         if old == new {
             return;
@@ -61,25 +61,28 @@ impl DomainIndex {
     }
 
     /// Returns the key that routes `host`: the operator's domain, or else the first proven claim.
-    pub(crate) fn holder<'a>(&'a self, host: &str) -> Option<&'a str> {
+    pub(crate) fn routing_entry_key<'a>(&'a self, host: &str) -> Option<&'a str> {
         let since = |key: &str| self.live.get(key)?.1.map_or(Some(0), |claim| claim.proven);
-        self.of_host(host).filter_map(|key| Some((since(key)?, key))).min().map(|(_, key)| key)
+        self.keys_for_host(host)
+            .filter_map(|key| Some((since(key)?, key)))
+            .min()
+            .map(|(_, key)| key)
     }
 
     /// Iterates over the keys of a host's domain and claims.
-    pub(crate) fn of_host<'a>(&'a self, host: &str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn keys_for_host<'a>(&'a self, host: &str) -> impl Iterator<Item = &'a str> {
         let all = self.live.range::<str, _>((Bound::Included(host), Bound::Unbounded));
         all.map(|(key, _)| key.as_str()).take_while(move |key| split_key(key).0 == host)
     }
 
     /// Iterates over the sorted keys of a tenant's domains and claims, including deleted claims.
-    pub(crate) fn of_tenant<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn keys_for_tenant<'a>(&'a self, name: &str) -> impl Iterator<Item = &'a str> {
         let all = self.owned.range((String::from(name), String::new())..);
         all.take_while(move |(owner, _)| owner == name).map(|(_, key)| key.as_str())
     }
 
     /// Iterates over the keys that follow `key`.
-    pub(crate) fn after<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a str> {
+    pub(crate) fn keys_after<'a>(&'a self, key: &str) -> impl Iterator<Item = &'a str> {
         let all = self.live.range::<str, _>((Bound::Excluded(key), Bound::Unbounded));
         all.map(|(key, _)| key.as_str())
     }
@@ -94,7 +97,7 @@ impl DomainIndex {
         let new = Entry::<Domain>::decode(record).and_then(|entry| entry.object);
         let new = new.filter(|it| it.epoch >= epoch(registry, &it.endpoint));
         let name = new.as_ref().map(|it| owner(&it.endpoint));
-        if let Some(name) = name.or(claimant.filter(|_| record.expires == NEVER)) {
+        if let Some(name) = name.or(claimant.filter(|_| record.expires == NEVER_EXPIRES)) {
             self.owned.insert((name.into(), key.into()));
         }
         if let Some(Domain { endpoint, claim, .. }) = new

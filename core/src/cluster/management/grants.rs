@@ -24,7 +24,7 @@ pub struct CredentialCheck<'a> {
     /// The time, in Unix seconds.
     pub now: u64,
     /// Whether the token is already in use. Its expiry is then no reason for refusal.
-    pub again: bool,
+    pub is_recheck: bool,
 }
 
 /// The reason why a credential is refused.
@@ -47,7 +47,7 @@ pub enum CredentialError {
     Revoked,
     /// The credential is not valid for the admin API.
     #[error("the API requires a credential with the scope read or manage")]
-    Scope,
+    WrongScope,
     /// The credential is valid only for the admin API.
     #[error("endpoints require a credential with the scope connect or manage")]
     ReadOnly,
@@ -77,10 +77,10 @@ impl CredentialCheck<'_> {
         }
         if is_revoked(self.revocations, &tenant, &id, issued.min(credential.issued), self.now) {
             Err(CredentialError::Revoked)
-        } else if credential.expires.is_some_and(|at| at <= self.now) && !self.again {
+        } else if credential.expires.is_some_and(|at| at <= self.now) && !self.is_recheck {
             Err(CredentialError::Expired)
         } else if self.port == Port::Admin && credential.scope == Scope::Connect {
-            Err(CredentialError::Scope)
+            Err(CredentialError::WrongScope)
         } else if self.port != Port::Admin && credential.scope == Scope::Read {
             Err(CredentialError::ReadOnly)
         } else if self.port == Port::Admin && registry.suspended.get(&tenant).is_some() {
@@ -105,7 +105,7 @@ impl CredentialCheck<'_> {
             issued: credential.issued,
             subject: Some(with_issuer(&tenant)),
             lasts: left_at(self.now),
-            notice: (left_at(credential.created) / 10).min(NOTICE_MAX),
+            notice: (left_at(credential.created) / 10).min(WARNING_PERIOD_MAX),
             name: tenant,
             ..Grant::default()
         }
@@ -121,7 +121,7 @@ impl From<CredentialError> for TokenError {
             | CredentialError::Deleted
             | CredentialError::Expired
             | CredentialError::Revoked
-            | CredentialError::Scope
+            | CredentialError::WrongScope
             | CredentialError::ReadOnly => Self::Other(Reason::Unauthenticated),
         }
     }
@@ -168,7 +168,7 @@ pub(crate) fn restrict(
     let issued = earliest_issue_time(grant.issued, now);
     let is_void = |pattern: &EndpointPattern| {
         let tenant = registry.tenants.get(owner(pattern.as_str()));
-        tenant.is_some_and(|tenant| tenant.epoch > 0 && issued <= tenant.deleted)
+        tenant.is_some_and(|tenant| tenant.epoch > 0 && issued <= tenant.deleted_at)
     };
     if grant.endpoints.iter().any(is_void) {
         Arc::make_mut(&mut holder).grant.endpoints.retain(|pattern| !is_void(pattern));
@@ -191,4 +191,4 @@ pub(crate) fn with_issuer(name: &str) -> TokenName {
 /// partition and the skew between clocks.
 const REPLICATION_SECONDS: u64 = 300;
 /// The longest time for which a credential counts as expiring, as for signed tokens.
-const NOTICE_MAX: Duration = Duration::from_hours(7 * 24);
+const WARNING_PERIOD_MAX: Duration = Duration::from_hours(7 * 24);

@@ -58,14 +58,15 @@ impl Index {
         let exists = object.is_some();
         let Tenant { suspended, limits, .. } = object.unwrap_or_default();
         let before = self.registry.tenants.get(name).map(|it| (it.epoch, it.exists));
-        let state = TenantState { epoch: generation, deleted, exists, suspended, limits };
+        let state =
+            TenantState { epoch: generation, deleted_at: deleted, exists, suspended, limits };
         self.registry.tenants.set(name, Some(state));
         self.registry.suspended.set(name, suspended.then_some(()));
         if before == Some((generation, exists)) {
             return;
         }
-        self.ports.review(name, &mut self.registry);
-        let keys = self.domains.of_tenant(name);
+        self.ports.on_tenant_changed(name, &mut self.registry);
+        let keys = self.domains.keys_for_tenant(name);
         let mut owned: Vec<_> =
             keys.filter_map(|key| records.record(Kind::DOMAIN, key.as_bytes())).collect();
         owned.extend(records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), ""));

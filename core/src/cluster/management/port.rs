@@ -42,7 +42,7 @@ pub(crate) struct Target {
 }
 
 /// The port numbers on which a node cannot listen, by cause.
-pub(crate) type Failures = BTreeMap<String, BTreeSet<u16>>;
+pub(crate) type BindFailures = BTreeMap<String, BTreeSet<u16>>;
 
 impl Object for PublicPort {
     const KIND: Kind = Kind::PORT;
@@ -111,13 +111,13 @@ pub(crate) fn key(number: u16) -> String {
     format!("{number:05}")
 }
 
-/// Returns the key of the record with a node's [`Failures`].
+/// Returns the key of the record with a node's [`BindFailures`].
 pub(crate) fn failures_key(node: &str) -> String {
     format!("~{node}")
 }
 
 /// Formats sorted port numbers, as in `20000-20015, 20400`.
-pub(crate) fn ranges(numbers: impl IntoIterator<Item = u16>) -> String {
+pub(crate) fn format_ranges(numbers: impl IntoIterator<Item = u16>) -> String {
     let numbers: Vec<u16> = numbers.into_iter().collect();
     let runs = numbers.chunk_by(|one, next| one.checked_add(1) == Some(*next));
     let text = |run: &[u16]| match run {

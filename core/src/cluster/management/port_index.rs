@@ -1,6 +1,6 @@
 //! Decides which public ports are open, reserved, resting or free.
 
-use super::port::{Failures, PublicPort, Reservation, key};
+use super::port::{BindFailures, PublicPort, Reservation, key};
 use super::{Entry, OpenPort, Registry, owner};
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
@@ -15,7 +15,7 @@ pub(crate) struct PortIndex {
     /// The ports that depend on each tenant's name: as their holder, or as their endpoint's owner.
     by_name: SortedSet<(String, u16)>,
     /// What each node has reported, including nodes that have since stopped.
-    pub(crate) failures: SortedMap<String, Failures>,
+    pub(crate) failures: SortedMap<String, BindFailures>,
 }
 
 impl PortIndex {
@@ -42,7 +42,7 @@ impl PortIndex {
     }
 
     /// Opens and closes ports after a tenant with this name was created or deleted.
-    pub(super) fn review(&self, name: &str, registry: &mut Registry) {
+    pub(super) fn on_tenant_changed(&self, name: &str, registry: &mut Registry) {
         self.depending_on(name).for_each(|number| self.publish(number, registry));
     }
 
@@ -53,7 +53,7 @@ impl PortIndex {
     }
 
     /// Iterates over the ports that are reserved for a tenant.
-    pub(crate) fn of_tenant<'a>(
+    pub(crate) fn reserved_for<'a>(
         &'a self,
         name: &'a str,
         registry: &'a Registry,
@@ -66,15 +66,16 @@ impl PortIndex {
     pub(crate) fn is_free(&self, number: u16, registry: &Registry, unix: u64) -> bool {
         let Some((state, changed)) = self.all.get(&number) else { return true };
         let tenant = self.stored(number).and_then(|it| registry.tenants.get(it.tenant.as_ref()?));
-        let since = tenant.map_or(*changed, |it| it.deleted.max(*changed));
+        let since = tenant.map_or(*changed, |it| it.deleted_at.max(*changed));
         *state == Some(PublicPort::Free)
-            || self.reservation(number, registry).is_none() && has_rested(since, unix)
+            || self.reservation(number, registry).is_none() && has_cooled_down(since, unix)
     }
 
     /// Returns whether a port is closed because of a conflict that has not been cleared.
-    pub(crate) fn is_contested(&self, number: u16, registry: &Registry, unix: u64) -> bool {
+    pub(crate) fn has_conflict(&self, number: u16, registry: &Registry, unix: u64) -> bool {
         let state = self.all.get(&number);
-        matches!(state, Some((Some(PublicPort::Contested), since)) if !has_rested(*since, unix))
+        matches!(state, Some((Some(PublicPort::Contested), since))
+            if !has_cooled_down(*since, unix))
             || self.reservation(number, registry).is_some_and(|it| it.conflict)
     }
 
@@ -119,9 +120,9 @@ impl PortIndex {
     }
 }
 
-const fn has_rested(since: u64, unix: u64) -> bool {
-    unix >= since.saturating_add(REST_SECONDS)
+const fn has_cooled_down(since: u64, unix: u64) -> bool {
+    unix >= since.saturating_add(COOLDOWN_SECONDS)
 }
 
 /// How long a released port stays unused, because its former clients may still send passwords.
-const REST_SECONDS: u64 = 30 * 24 * 60 * 60;
+const COOLDOWN_SECONDS: u64 = 30 * 24 * 60 * 60;

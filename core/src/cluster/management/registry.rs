@@ -33,7 +33,7 @@ pub struct Registry {
     /// The wildcards among the custom domains, without `*.`.
     pub wildcards: SharedMap<EndpointId>,
     /// The custom domains that DNS has led to the cluster, which may get certificates.
-    pub reached: SharedMap<EndpointId>,
+    pub verified_domains: SharedMap<EndpointId>,
     /// The custom domains of each endpoint, sorted.
     pub hosts: SharedMap<Vec<String>>,
     /// The public ports that are open, by the keys of their records.
@@ -59,7 +59,7 @@ pub struct TenantState {
     /// How often a tenant with this name has been deleted.
     pub epoch: u32,
     /// The time of the last deletion, in Unix seconds, or 0.
-    pub deleted: u64,
+    pub deleted_at: u64,
     /// Whether the tenant exists now.
     pub exists: bool,
     /// Whether the tenant is suspended.
@@ -100,7 +100,11 @@ impl Registry {
 
     /// Returns whether a credential with plain names, whose grant matches every name, must not use
     /// `endpoint`, because it belongs to another tenant.
-    pub(crate) fn withholds(&self, holder: &Principal, endpoint: &EndpointId) -> bool {
+    pub(crate) fn denies_plain_name_access(
+        &self,
+        holder: &Principal,
+        endpoint: &EndpointId,
+    ) -> bool {
         holder.plain_names
             && endpoint.tenant_name() != holder.grant.name
             && !self.is_plain(endpoint.as_str())
@@ -131,7 +135,7 @@ impl Registry {
     }
 
     /// Returns whether an endpoint belongs to a suspended tenant.
-    pub(crate) fn suspends(&self, endpoint: &EndpointId) -> bool {
+    pub(crate) fn is_endpoint_suspended(&self, endpoint: &EndpointId) -> bool {
         !self.suspended.is_empty() && self.suspended.get(owner(endpoint.as_str())).is_some()
     }
 }

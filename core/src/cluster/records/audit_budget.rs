@@ -23,7 +23,7 @@ pub(super) struct Budget {
 
 impl AuditBudgets {
     /// Returns the budget of a record, if it is an entry of the audit log.
-    pub(super) fn of(&mut self, record: &Record) -> Option<&mut Budget> {
+    pub(super) fn budget_for(&mut self, record: &Record) -> Option<&mut Budget> {
         let is_entry = record.kind == Kind::AUDIT && record.expires.as_unix() == 0;
         let json = record.value.as_ref().filter(|_| is_entry)?;
         // JSON escapes the quotes within a string, so no other field can contain this text.
@@ -48,7 +48,7 @@ impl Budget {
     }
 
     /// Returns the key to evict if `new` does not fit within `limit`. It can be that of `new`.
-    pub(super) fn victim(&mut self, new: &Record, limit: usize) -> Option<Arc<[u8]>> {
+    pub(super) fn eviction_candidate(&mut self, new: &Record, limit: usize) -> Option<Arc<[u8]>> {
         if self.total + new.cost() <= limit {
             return None;
         }

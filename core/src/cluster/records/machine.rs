@@ -1,8 +1,8 @@
 //! The state machine that holds, replicates and stores a node's records.
 
 use super::pulls::Pulls;
-use super::record::{Kind, Record, VERSION_END};
-use super::set::{Merged, Set};
+use super::record::{Kind, Record, VERSION_LIMIT};
+use super::set::{MergeResult, Set};
 use super::storage::{Batch, Storage};
 use super::wire::{Page, Push, Request, Summary};
 use crate::basics::id::InstanceId;
@@ -23,7 +23,7 @@ pub struct Options {
     pub share_secrets: bool,
     /// The limit on the total [cost](Record::cost) of one kind, for writes on this node. Records of
     /// other nodes are accepted up to twice the limit, so that concurrent writes still converge.
-    pub kind_bytes: usize,
+    pub max_bytes_per_kind: usize,
     /// Given the later and the earlier version of a record, returns a value that replaces both, or
     /// `None` if the later version wins.
     pub reconcile: fn(&Record, &Record) -> Option<Vec<u8>>,
@@ -32,7 +32,12 @@ pub struct Options {
 impl Options {
     /// Returns the default settings for `instance`.
     pub const fn new(instance: InstanceId) -> Self {
-        Self { instance, share_secrets: false, kind_bytes: 64 << 20, reconcile: |_, _| None }
+        Self {
+            instance,
+            share_secrets: false,
+            max_bytes_per_kind: 64 << 20,
+            reconcile: |_, _| None,
+        }
     }
 }
 
@@ -74,7 +79,7 @@ pub enum Action {
     /// A write to storage has finished. A failed write is retried.
     Stored {
         /// The sequence number up to which the write covered all changes.
-        through: u64,
+        up_to_sequence: u64,
         /// Whether those changes are durable.
         success: bool,
     },
@@ -114,7 +119,7 @@ impl Machine {
     pub fn new(options: Options) -> Self {
         Self {
             options,
-            set: Set::new(options.share_secrets, options.kind_bytes),
+            set: Set::new(options.share_secrets, options.max_bytes_per_kind),
             pulls: Pulls::default(),
             storage: None,
             advertised: None,
@@ -159,16 +164,16 @@ impl Machine {
     /// Iterates over the records of one kind, sorted by key, including tombstones and expired
     /// records.
     pub fn iter(&self, kind: Kind) -> impl DoubleEndedIterator<Item = &Record> {
-        self.set.of_kind(kind, Bound::Unbounded)
+        self.set.iter_kind(kind, Bound::Unbounded)
     }
 
     /// Like [`Self::iter`], but only over the keys that follow `key`.
-    pub(crate) fn after<'a>(
+    pub(crate) fn iter_after<'a>(
         &'a self,
         kind: Kind,
         key: &[u8],
     ) -> impl Iterator<Item = &'a Record> + use<'a> {
-        self.set.of_kind(kind, Bound::Excluded(key))
+        self.set.iter_kind(kind, Bound::Excluded(key))
     }
 
     /// Like [`Self::iter`], but only over the keys that start with `prefix` and follow `after`.
@@ -180,13 +185,17 @@ impl Machine {
     ) -> impl Iterator<Item = &'a Record> + use<'a> {
         let start =
             if after < &*prefix { Bound::Included(&*prefix) } else { Bound::Excluded(after) };
-        let all = self.set.of_kind(kind, start.map(str::as_bytes));
+        let all = self.set.iter_kind(kind, start.map(str::as_bytes));
         all.take_while(move |record| record.key.starts_with(prefix.as_bytes()))
     }
 
     /// Like [`Self::iter`], but starts with the record that has changed last.
     pub(crate) fn newest_first(&self, kind: Kind) -> impl Iterator<Item = &Record> {
-        self.set.after(0).rev().map(|(_, record)| record).filter(move |record| record.kind == kind)
+        self.set
+            .changed_after(0)
+            .rev()
+            .map(|(_, record)| record)
+            .filter(move |record| record.kind == kind)
     }
 
     /// Returns a record, even if it is a tombstone or has expired.
@@ -267,7 +276,7 @@ impl Machine {
     ) -> Result<u64, WriteError> {
         let next = self.set.get(kind, key).map_or(0, |old| old.version + 1);
         let version = next.max(self.unix_time.as_unix() * 1_000);
-        if version >= VERSION_END {
+        if version >= VERSION_LIMIT {
             return Err(WriteError::VersionExhausted);
         }
         let record = Record { kind, key: key.into(), version, expires, value };
@@ -276,7 +285,7 @@ impl Machine {
         let is_change = kind.is_object() && next > 0;
         self.merge_local(
             record,
-            if is_change { self.replica_limit() } else { self.options.kind_bytes },
+            if is_change { self.replica_limit() } else { self.options.max_bytes_per_kind },
         )
     }
 
@@ -296,7 +305,7 @@ impl Machine {
             let (version, expires) = (later.version + 1, later.expires.max(earlier.expires));
             Some(Record { version, expires, value, ..later.clone() })
         });
-        merged.filter(|it| it.version < VERSION_END && it.has_valid_size()).unwrap_or(record)
+        merged.filter(|it| it.version < VERSION_LIMIT && it.has_valid_size()).unwrap_or(record)
     }
 
     /// Adds a record that exists outside of replication, as version 0. Every write or deletion of
@@ -318,43 +327,51 @@ impl Machine {
             return Err(WriteError::Size);
         }
         match self.merge(record, limit) {
-            Merged::Changed | Merged::Unchanged => Ok(self.summary().sequence),
-            Merged::Full => Err(WriteError::Full),
+            MergeResult::Changed | MergeResult::Unchanged => Ok(self.summary().sequence),
+            MergeResult::Full => Err(WriteError::Full),
         }
     }
 
-    fn merge(&mut self, record: Record, limit: usize) -> Merged {
+    fn merge(&mut self, record: Record, limit: usize) -> MergeResult {
         let merged = self.set.merge(&record, self.unix_time, limit);
-        if merged == Merged::Changed {
+        if merged == MergeResult::Changed {
             self.actions.push_back(Action::Changed(record));
         }
         merged
     }
 
     const fn replica_limit(&self) -> usize {
-        self.options.kind_bytes.saturating_mul(2)
+        self.options.max_bytes_per_kind.saturating_mul(2)
     }
 
     /// Returns the response body for another node's [`Request`]. The body is empty if the request
     /// is malformed or meant for another instance.
     pub fn respond(&self, request: &[u8]) -> Bytes {
         let Ok(request) = Request::decode(request) else { return Bytes::new() };
-        self.page(request.to, request.after, &|kind| !(request.skips_history && kind.is_history()))
+        self.encode_page(request.to, request.after_sequence, &|kind| {
+            !(request.skips_history && kind.is_history())
+        })
     }
 
     /// Encodes the changes that follow `after`, unless `from` is another instance.
-    pub(crate) fn page(&self, from: InstanceId, after: u64, wants: &dyn Fn(Kind) -> bool) -> Bytes {
+    pub(crate) fn encode_page(
+        &self,
+        from: InstanceId,
+        after: u64,
+        wants: &dyn Fn(Kind) -> bool,
+    ) -> Bytes {
         if from != self.options.instance {
             return Bytes::new();
         }
         let mut page =
-            Page { from, through: self.summary().sequence, last: true, records: Vec::new() };
+            Page { from, up_to_sequence: self.summary().sequence, last: true, records: Vec::new() };
         let mut cost = 0;
         let is_wanted = |kind: Kind| self.set.is_shared(kind) && wants(kind);
-        for (sequence, record) in self.set.after(after).filter(|(_, it)| is_wanted(it.kind)) {
+        for (sequence, record) in self.set.changed_after(after).filter(|(_, it)| is_wanted(it.kind))
+        {
             cost += record.cost();
             if cost > PAGE_COST_MAX {
-                (page.through, page.last) = (sequence - 1, false);
+                (page.up_to_sequence, page.last) = (sequence - 1, false);
                 break;
             }
             page.records.push(record.clone());
@@ -377,7 +394,7 @@ impl Machine {
     fn receive(&mut self, now: Instant, records: Vec<Record>) {
         for record in records {
             if self.set.is_shared(record.kind)
-                && self.merge(self.reconciled(record), self.replica_limit()) == Merged::Full
+                && self.merge(self.reconciled(record), self.replica_limit()) == MergeResult::Full
             {
                 self.pulls.restart_later(now);
             }
@@ -393,7 +410,8 @@ impl Machine {
             self.set.merge(&record, self.unix_time, usize::MAX);
         }
         // Report only the winning versions, so that a deleted record does not take effect briefly.
-        self.actions.extend(self.set.after(0).map(|(_, record)| Action::Changed(record.clone())));
+        self.actions
+            .extend(self.set.changed_after(0).map(|(_, record)| Action::Changed(record.clone())));
         if let Some(storage) = self.storage.as_mut().filter(|_| was_empty) {
             *storage = Storage::restored(self.set.summary().sequence, cost);
         }
@@ -432,7 +450,9 @@ impl crate::Machine for Machine {
             Input::Stored(success) => {
                 debug_assert!(self.storage.is_some(), "storage is not enabled");
                 let through = self.storage.as_mut().map(|storage| storage.complete(now, success));
-                self.actions.extend(through.map(|through| Action::Stored { through, success }));
+                self.actions.extend(
+                    through.map(|through| Action::Stored { up_to_sequence: through, success }),
+                );
             }
         }
         self.start_pulls(now);
@@ -451,7 +471,7 @@ impl crate::Machine for Machine {
     fn poll(&mut self) -> Option<Action> {
         let action = crate::basics::machine::next_action(&mut self.actions, true);
         let action = action.or_else(|| self.advertise());
-        action.or_else(|| self.storage.as_mut()?.next(&self.set).map(Action::Store))
+        action.or_else(|| self.storage.as_mut()?.next_batch(&self.set).map(Action::Store))
     }
 
     fn deadline(&self) -> Option<Instant> {

@@ -18,6 +18,6 @@ mod wire;
 
 pub use machine::{Action, Input, Machine, Options, WriteError};
 pub use pulls::PULLS_MAX;
-pub use record::{KEY_MAX, Kind, NEVER, Record, VALUE_MAX};
+pub use record::{KEY_MAX, Kind, NEVER_EXPIRES, Record, VALUE_MAX};
 pub use storage::Batch;
 pub use wire::{Page, Push, Request, Summary, WriteLockRequest};

@@ -13,7 +13,7 @@ use crate::basics::time::Instant;
 pub(super) struct Pulls {
     peers: SortedMap<InstanceId, Peer>,
     /// The peers that may have changes that this node lacks.
-    ahead: SortedSet<InstanceId>,
+    peers_ahead: SortedSet<InstanceId>,
     in_flight: SortedMap<InstanceId, Pull>,
     /// This node's latest digests. A peer with one of them has nothing that this node lacks.
     digests: VecDeque<u64>,
@@ -28,7 +28,7 @@ struct Peer {
     summary: Summary,
     /// The peer's sequence number up to which this node has all changes.
     cursor: u64,
-    preview: Preview,
+    priority_pass: PriorityPass,
     /// Whether this node has caught up with the peer at least once.
     synced: bool,
     /// Whether the last response was a page that further pages follow.
@@ -41,7 +41,7 @@ struct Peer {
 /// A pass over the peer's records without the history. It interrupts a long transfer, so that
 /// revocations and certificates do not wait behind the history.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Preview {
+enum PriorityPass {
     #[default]
     NotStarted,
     After(u64),
@@ -50,28 +50,34 @@ enum Preview {
 
 impl Peer {
     const fn request(&self, to: InstanceId) -> Request {
-        match self.preview {
-            Preview::After(after) => Request { to, after, skips_history: true },
-            Preview::NotStarted | Preview::Done => {
-                Request { to, after: self.cursor, skips_history: false }
+        match self.priority_pass {
+            PriorityPass::After(after_sequence) => {
+                Request { to, after_sequence, skips_history: true }
+            }
+            PriorityPass::NotStarted | PriorityPass::Done => {
+                Request { to, after_sequence: self.cursor, skips_history: false }
             }
         }
     }
 
     fn advance(&mut self, page: &Page) {
         (self.failures, self.retry_at) = (0, None);
-        if let Preview::After(_) = self.preview {
-            self.preview = if page.last { Preview::Done } else { Preview::After(page.through) };
+        if let PriorityPass::After(_) = self.priority_pass {
+            self.priority_pass = if page.last {
+                PriorityPass::Done
+            } else {
+                PriorityPass::After(page.up_to_sequence)
+            };
             return;
         }
-        (self.cursor, self.has_more) = (page.through, !page.last);
+        (self.cursor, self.has_more) = (page.up_to_sequence, !page.last);
         self.synced |= page.last;
         if page.last {
-            self.preview = Preview::NotStarted;
-        } else if self.preview == Preview::NotStarted
+            self.priority_pass = PriorityPass::NotStarted;
+        } else if self.priority_pass == PriorityPass::NotStarted
             && page.records.iter().any(|it| it.kind.is_history())
         {
-            self.preview = Preview::After(page.through);
+            self.priority_pass = PriorityPass::After(page.up_to_sequence);
         }
     }
 }
@@ -89,7 +95,7 @@ struct Pull {
 impl Pulls {
     pub(super) fn update_peer(&mut self, instance: InstanceId, summary: Summary) {
         self.peers.entry(instance).or_default().summary = summary;
-        self.ahead.insert(instance);
+        self.peers_ahead.insert(instance);
     }
 
     /// Remembers this node's current digest.
@@ -102,7 +108,7 @@ impl Pulls {
 
     pub(super) fn remove_peer(&mut self, instance: InstanceId) {
         self.peers.remove(&instance);
-        self.ahead.remove(&instance);
+        self.peers_ahead.remove(&instance);
     }
 
     /// Returns whether this node has caught up with every peer at least once.
@@ -112,7 +118,7 @@ impl Pulls {
 
     /// Returns whether a peer has changes that take more than one successful request to pull.
     pub(super) fn is_lagging(&self) -> bool {
-        let mut ahead = self.ahead.iter().filter_map(|instance| self.peers.get(instance));
+        let mut ahead = self.peers_ahead.iter().filter_map(|instance| self.peers.get(instance));
         ahead.any(|peer| !peer.synced || peer.has_more || peer.failures > 0)
     }
 
@@ -122,7 +128,9 @@ impl Pulls {
 
     /// Returns whether a transfer of several pages is in progress.
     pub(super) fn is_transferring(&self) -> bool {
-        self.ahead.iter().any(|instance| self.peers.get(instance).is_some_and(|peer| peer.has_more))
+        self.peers_ahead
+            .iter()
+            .any(|instance| self.peers.get(instance).is_some_and(|peer| peer.has_more))
     }
 
     /// Records the result of the request to `instance`. Returns whether `page` is a valid response.
@@ -137,7 +145,8 @@ impl Pulls {
             return false;
         };
         let page = page.filter(|page| {
-            page.from == instance && (page.last || page.through > pull.request.after)
+            page.from == instance
+                && (page.last || page.up_to_sequence > pull.request.after_sequence)
         });
         // Keep the cursor if it was reset while the request was in flight.
         let peer =
@@ -146,7 +155,7 @@ impl Pulls {
             (Some(peer), Some(page)) => {
                 peer.advance(page);
                 if page.last && !pull.request.skips_history && peer.summary == pull.summary {
-                    self.ahead.remove(&instance);
+                    self.peers_ahead.remove(&instance);
                 }
             }
             (Some(peer), None) => {
@@ -169,14 +178,15 @@ impl Pulls {
     pub(super) fn start(&mut self, now: Instant, me: InstanceId) -> Vec<Request> {
         if self.restart_at.take_if(|at| *at <= now).is_some() {
             self.peers.values_mut().for_each(|peer| peer.cursor = 0);
-            self.ahead.extend(self.peers.keys().copied());
+            self.peers_ahead.extend(self.peers.keys().copied());
         }
         let mut candidates = Vec::new();
-        self.ahead.retain(|instance| {
+        self.peers_ahead.retain(|instance| {
             let Some(peer) = self.peers.get_mut(instance) else { return false };
             if peer.summary.sequence <= peer.cursor || self.digests.contains(&peer.summary.digest) {
                 peer.cursor = peer.cursor.max(peer.summary.sequence);
-                (peer.synced, peer.has_more, peer.preview) = (true, false, Preview::NotStarted);
+                (peer.synced, peer.has_more, peer.priority_pass) =
+                    (true, false, PriorityPass::NotStarted);
                 return false;
             }
             // Prefer reliable peers, then the shortest transfer, which continues one in progress.

@@ -73,7 +73,7 @@ pub struct Record {
     pub key: Arc<[u8]>,
     /// The version, below 2^60. The highest version of a key wins.
     pub version: u64,
-    /// When the record expires, or [`NEVER`].
+    /// When the record expires, or [`NEVER_EXPIRES`].
     pub expires: UnixTime,
     /// Up to [`VALUE_MAX`] bytes, or `None` for a tombstone, which marks the key as deleted.
     pub value: Option<Arc<[u8]>>,
@@ -111,7 +111,9 @@ impl Record {
             (from.text()?.into(), from.read_varint()?, from.read_varint()?);
         let value = if from.read_bool()? { Some(from.text()?.into()) } else { None };
         let record = Self { kind, key, version, expires: UnixTime::from_unix(expires), value };
-        let valid = record.has_valid_size() && version < VERSION_END && expires <= NEVER.as_unix();
+        let valid = record.has_valid_size()
+            && version < VERSION_LIMIT
+            && expires <= NEVER_EXPIRES.as_unix();
         if valid { Ok(record) } else { Err(Malformed) }
     }
 
@@ -168,9 +170,9 @@ pub const KEY_MAX: usize = 1_024;
 /// The maximum size of a value, in bytes.
 pub const VALUE_MAX: usize = 64 << 10;
 /// The expiry time of a record that does not expire.
-pub const NEVER: UnixTime = UnixTime::from_unix(u64::MAX);
+pub const NEVER_EXPIRES: UnixTime = UnixTime::from_unix(u64::MAX);
 /// The exclusive upper bound of versions.
-pub(super) const VERSION_END: u64 = 1 << 60;
+pub(super) const VERSION_LIMIT: u64 = 1 << 60;
 /// The approximate memory that a record needs in addition to its key and value. Counting it makes
 /// the size limit a limit on the number of records too.
 const OVERHEAD: usize = 256;

@@ -19,7 +19,7 @@ pub(super) struct Set {
     summary: Summary,
     share_secrets: bool,
     /// The total cost of one kind above which its expired records are evicted.
-    kind_bytes: usize,
+    max_bytes_per_kind: usize,
 }
 
 /// The sequence numbers of the records of one kind.
@@ -32,7 +32,7 @@ struct Index {
 
 /// The result of merging a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Merged {
+pub(super) enum MergeResult {
     Changed,
     /// The set already has this version or a better one.
     Unchanged,
@@ -41,10 +41,10 @@ pub(super) enum Merged {
 }
 
 impl Set {
-    pub(super) fn new(share_secrets: bool, kind_bytes: usize) -> Self {
+    pub(super) fn new(share_secrets: bool, max_bytes_per_kind: usize) -> Self {
         let (log, kinds) = (SortedMap::new(), SortedMap::new());
         let (audit, summary) = Default::default();
-        Self { log, kinds, audit, summary, share_secrets, kind_bytes }
+        Self { log, kinds, audit, summary, share_secrets, max_bytes_per_kind }
     }
 
     pub(super) const fn summary(&self) -> Summary {
@@ -61,7 +61,7 @@ impl Set {
     }
 
     /// Iterates over the records of one kind from the key `start` on, sorted by key.
-    pub(super) fn of_kind<'a>(
+    pub(super) fn iter_kind<'a>(
         &'a self,
         kind: Kind,
         start: Bound<&[u8]>,
@@ -72,7 +72,10 @@ impl Set {
     }
 
     /// Iterates over the records that changed after `sequence`, with their sequence numbers.
-    pub(super) fn after(&self, sequence: u64) -> impl DoubleEndedIterator<Item = (u64, &Record)> {
+    pub(super) fn changed_after(
+        &self,
+        sequence: u64,
+    ) -> impl DoubleEndedIterator<Item = (u64, &Record)> {
         let range = self.log.range((Bound::Excluded(sequence), Bound::Unbounded));
         range.map(|(sequence, record)| (*sequence, record))
     }
@@ -87,17 +90,23 @@ impl Set {
 
     /// Stores `record` if it supersedes the current version, unless the cost of its kind would grow
     /// beyond its [multiple](Kind::limit) of `limit`.
-    pub(super) fn merge(&mut self, record: &Record, unix_time: UnixTime, limit: usize) -> Merged {
+    pub(super) fn merge(
+        &mut self,
+        record: &Record,
+        unix_time: UnixTime,
+        limit: usize,
+    ) -> MergeResult {
         let (kind, key) = (record.kind, &record.key);
         if self.get(kind, key).is_some_and(|old| !record.supersedes(old)) {
-            return Merged::Unchanged;
+            return MergeResult::Unchanged;
         }
         while self.get(kind, key).is_none()
-            && let Some(budget) = self.audit.of(record)
-            && let Some(victim) = budget.victim(record, kind.limit(self.kind_bytes) / 2)
+            && let Some(budget) = self.audit.budget_for(record)
+            && let Some(victim) =
+                budget.eviction_candidate(record, kind.limit(self.max_bytes_per_kind) / 2)
         {
             if victim == *key {
-                return Merged::Unchanged;
+                return MergeResult::Unchanged;
             }
             self.remove(kind, &victim);
         }
@@ -105,23 +114,23 @@ impl Set {
             |set: &Self| record.cost().saturating_sub(set.get(kind, key).map_or(0, Record::cost));
         // Evict only when space is needed, so that a wrong clock normally loses nothing. All nodes
         // evict in the same order, so their digests still match.
-        while self.cost(kind) + growth(self) > kind.limit(self.kind_bytes) {
+        while self.cost(kind) + growth(self) > kind.limit(self.max_bytes_per_kind) {
             let first = self.kinds.get(&kind).and_then(|index| index.by_expiry.first());
             let expired = first.filter(|(expires, _)| *expires <= unix_time).cloned();
             let is_next =
                 expired.as_ref().is_none_or(|first| (record.expires, key) < (first.0, &first.1));
             if record.expires <= unix_time && is_next && self.get(kind, key).is_none() {
-                return Merged::Unchanged;
+                return MergeResult::Unchanged;
             }
             let Some((_, expired)) = expired else { break };
             self.remove(kind, &expired);
         }
         if growth(self) > kind.limit(limit).saturating_sub(self.cost(kind)) {
-            return Merged::Full;
+            return MergeResult::Full;
         }
         self.remove(kind, key);
         self.insert(record.clone());
-        Merged::Changed
+        MergeResult::Changed
     }
 
     fn insert(&mut self, record: Record) {
@@ -133,7 +142,7 @@ impl Set {
         index.by_key.insert(Arc::clone(&record.key), self.summary.sequence);
         index.by_expiry.insert((record.expires, Arc::clone(&record.key)));
         index.cost += record.cost();
-        if let Some(budget) = self.audit.of(&record) {
+        if let Some(budget) = self.audit.budget_for(&record) {
             budget.insert(&record);
         }
         self.log.insert(self.summary.sequence, record);
@@ -145,7 +154,7 @@ impl Set {
         let record = self.log.remove(&sequence).expect("the index refers to records in the log");
         index.by_expiry.remove(&(record.expires, Arc::clone(&record.key)));
         index.cost -= record.cost();
-        if let Some(budget) = self.audit.of(&record) {
+        if let Some(budget) = self.audit.budget_for(&record) {
             budget.remove(&record);
         }
         if self.is_shared(kind) {

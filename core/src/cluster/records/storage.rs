@@ -56,9 +56,9 @@ impl Batch {
 #[derive(Debug, Default)]
 pub(super) struct Storage {
     /// The sequence number up to which all changes have been handed out in batches.
-    sent: u64,
+    submitted_sequence: u64,
     /// The sequence number up to which all changes are durable.
-    durable: u64,
+    durable_sequence: u64,
     writing: bool,
     /// The total cost of the stored records, including superseded versions.
     cost: usize,
@@ -70,29 +70,30 @@ pub(super) struct Storage {
 impl Storage {
     /// Creates the state for storage that holds all changes up to `sequence`, at a total of `cost`.
     pub(super) fn restored(sequence: u64, cost: usize) -> Self {
-        Self { sent: sequence, durable: sequence, cost, ..Self::default() }
+        Self { submitted_sequence: sequence, durable_sequence: sequence, cost, ..Self::default() }
     }
 
     /// Returns the next batch, unless a write is in flight or waits for its retry.
-    pub(super) fn next(&mut self, set: &Set) -> Option<Batch> {
+    pub(super) fn next_batch(&mut self, set: &Set) -> Option<Batch> {
         if self.writing || self.retry_at.is_some() { None } else { self.flush(set) }
     }
 
     /// Returns a batch with all changes that have not been handed out, or whose write failed.
     pub(super) fn flush(&mut self, set: &Set) -> Option<Batch> {
         let sequence = set.summary().sequence;
-        if self.sent == sequence && self.failures == 0 {
+        if self.submitted_sequence == sequence && self.failures == 0 {
             return None;
         }
         // A failed write leaves the file in an unknown state. Compacting only when most of the file
         // is obsolete keeps the amortized cost of a change constant.
         let replace = self.failures > 0 || self.cost > 2 * set.total_cost() + COMPACTION_SLACK;
         if replace {
-            (self.sent, self.cost) = (0, 0);
+            (self.submitted_sequence, self.cost) = (0, 0);
         }
-        let records: Vec<Record> = set.after(self.sent).map(|(_, record)| record.clone()).collect();
+        let records: Vec<Record> =
+            set.changed_after(self.submitted_sequence).map(|(_, record)| record.clone()).collect();
         self.cost += records.iter().map(Record::cost).sum::<usize>();
-        (self.sent, self.writing) = (sequence, true);
+        (self.submitted_sequence, self.writing) = (sequence, true);
         Some(if replace { Batch::replace(records) } else { Batch::append(records) })
     }
 
@@ -101,18 +102,18 @@ impl Storage {
         debug_assert!(self.writing, "no write is in flight");
         self.writing = false;
         if success {
-            (self.durable, self.failures) = (self.sent, 0);
+            (self.durable_sequence, self.failures) = (self.submitted_sequence, 0);
         } else {
             self.retry_at = Some(now + BACKOFF.delay(self.failures));
             self.failures = self.failures.saturating_add(1);
         }
-        self.sent
+        self.submitted_sequence
     }
 
     /// Returns whether the changes up to `sequence` are durable, or `None` while a write that covers
     /// them is in flight or about to start.
     pub(super) fn is_stored(&self, sequence: u64) -> Option<bool> {
-        if sequence <= self.durable { Some(true) } else { self.retry_at.map(|_| false) }
+        if sequence <= self.durable_sequence { Some(true) } else { self.retry_at.map(|_| false) }
     }
 
     pub(super) const fn is_failing(&self) -> bool {

@@ -18,10 +18,10 @@ pub struct Summary {
 /// A request for the records that a node has changed after a sequence number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Request {
-    /// The instance whose sequence numbers `after` refers to.
+    /// The instance whose sequence numbers `after_sequence` refers to.
     pub to: InstanceId,
     /// The sequence number up to which the requester has all changes.
-    pub after: u64,
+    pub after_sequence: u64,
     /// Whether to leave out the history.
     pub skips_history: bool,
 }
@@ -34,21 +34,21 @@ impl Request {
 
     /// Encodes the request as the body of a sync request.
     pub fn encode(self) -> Bytes {
-        let mut out = encode_header(TAG, self.to, self.after);
+        let mut out = encode_header(TAG, self.to, self.after_sequence);
         out.extend(self.skips_history.then_some(SKIPS_HISTORY));
         out.into()
     }
 
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
-        let (to, after, mut rest) = decode_header(TAG, body)?;
+        let (to, after_sequence, mut rest) = decode_header(TAG, body)?;
         let skips_history = match rest.read_u8() {
             Ok(SKIPS_HISTORY) => true,
             Ok(_) => return Err(Malformed),
             Err(_) => false,
         };
         rest.finish()?;
-        Ok(Self { to, after, skips_history })
+        Ok(Self { to, after_sequence, skips_history })
     }
 }
 
@@ -58,7 +58,7 @@ pub struct Page {
     /// The instance that responds.
     pub from: InstanceId,
     /// The sequence number up to which the page contains all requested changes.
-    pub through: u64,
+    pub up_to_sequence: u64,
     /// Whether the responder has no later changes.
     pub last: bool,
     /// The changed records.
@@ -68,7 +68,7 @@ pub struct Page {
 impl Page {
     /// Encodes the page as the body of a sync response.
     pub fn encode(&self) -> Bytes {
-        let mut out = encode_header(TAG, self.from, self.through);
+        let mut out = encode_header(TAG, self.from, self.up_to_sequence);
         out.push(u8::from(self.last));
         self.records.iter().for_each(|record| record.encode(&mut out));
         out.into()
@@ -76,9 +76,9 @@ impl Page {
 
     /// Decodes the body of a sync response.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
-        let (from, through, mut rest) = decode_header(TAG, body)?;
+        let (from, up_to_sequence, mut rest) = decode_header(TAG, body)?;
         let last = rest.read_bool()?;
-        Ok(Self { from, through, last, records: Record::decode_rest(rest)? })
+        Ok(Self { from, up_to_sequence, last, records: Record::decode_rest(rest)? })
     }
 }
 
@@ -112,16 +112,16 @@ pub struct WriteLockRequest {
     pub from: InstanceId,
     /// The position in the queue. The lower instance ID goes first among equal tickets.
     pub ticket: u64,
-    /// The instance whose sequence numbers `after` refers to.
+    /// The instance whose sequence numbers `after_sequence` refers to.
     pub to: InstanceId,
     /// The sequence number up to which the requester has all objects.
-    pub after: u64,
+    pub after_sequence: u64,
 }
 
 impl WriteLockRequest {
     /// Encodes the request as the body of a sync request.
     pub fn encode(self) -> Bytes {
-        let mut out = encode_header(WRITE_LOCK_TAG, self.to, self.after);
+        let mut out = encode_header(WRITE_LOCK_TAG, self.to, self.after_sequence);
         out.extend(self.from.0.to_be_bytes());
         varint::put(&mut out, self.ticket);
         out.into()
@@ -129,11 +129,11 @@ impl WriteLockRequest {
 
     /// Decodes the body of a sync request.
     pub fn decode(body: &[u8]) -> Result<Self, Malformed> {
-        let (to, after, mut rest) = decode_header(WRITE_LOCK_TAG, body)?;
+        let (to, after_sequence, mut rest) = decode_header(WRITE_LOCK_TAG, body)?;
         let (from, ticket) =
             (InstanceId(u64::from_be_bytes(rest.read_array()?)), rest.read_varint()?);
         rest.finish()?;
-        Ok(Self { from, ticket, to, after })
+        Ok(Self { from, ticket, to, after_sequence })
     }
 }
 

@@ -98,7 +98,8 @@ impl Store {
         newer.insert(endpoint.clone());
     }
 
-    /// Forgets the traffic of a tenant that was deleted, or whose name `is_reused` by a new tenant.
+    /// Forgets the traffic of a tenant that was deleted, or whose name `is_name_reused` by a new
+    /// tenant.
     pub(crate) fn erase(&mut self, now: Instant, name: &str, is_reused: bool) {
         let tenant = TenantFilter::for_tenant(name);
         let owned: Vec<_> = tenant

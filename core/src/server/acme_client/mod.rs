@@ -14,7 +14,9 @@ use crate::basics::machine::Machine as _;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::acme::{self, Challenge, Input, Manager, Method, Status, Wanted};
+use crate::cluster::acme::{
+    self, CertificateSpec, Challenge, ChallengeType, Input, Manager, Status,
+};
 use crate::cluster::challenges::{HttpChallenges, Zones};
 use crate::cluster::records::{Kind, WriteError};
 
@@ -26,7 +28,7 @@ pub struct AcmeClient {
     /// The names of the ports that serve the certificates.
     ports: Vec<String>,
     snapshot: Arc<Snapshot>,
-    wanted: Vec<Wanted>,
+    wanted: Vec<CertificateSpec>,
     /// The hosts that were already reported as unfit for a certificate.
     skipped: BTreeSet<String>,
     challenges: Vec<Challenge>,
@@ -210,7 +212,7 @@ impl AcmeClient {
 
     fn serve_challenges(&mut self) {
         let mut http = HttpChallenges::new(self.wanted.iter().map(|wanted| &*wanted.name));
-        let by_dns = self.wanted.iter().filter(|wanted| wanted.method == Method::Dns01);
+        let by_dns = self.wanted.iter().filter(|wanted| wanted.method == ChallengeType::Dns01);
         let names = by_dns.map(|wanted| &wanted.name).chain(&self.names.domains);
         let mut zones = Zones::new(names.map(String::as_str), self.names.name_server.as_deref());
         for challenge in &self.challenges {

@@ -1,7 +1,7 @@
 //! Determines the names that need automatic certificates, and their challenges.
 
 use crate::basics::prelude::*;
-use crate::cluster::acme::{Method, Wanted, certificate_name, is_private};
+use crate::cluster::acme::{CertificateSpec, ChallengeType, certificate_name, is_private};
 use crate::cluster::management::Registry;
 use crate::server::snapshot::Snapshot;
 
@@ -15,7 +15,7 @@ pub struct Names {
     /// Whether the nodes serve plain HTTP, which HTTP-01 requires.
     pub has_http_port: bool,
     /// How DNS challenges are published, if the nodes can do that.
-    pub dns: Option<Method>,
+    pub dns: Option<ChallengeType>,
     /// The host name to which the NS record for DNS challenges points.
     pub name_server: Option<String>,
 }
@@ -23,7 +23,7 @@ pub struct Names {
 impl Names {
     /// Returns `acme.domains` and the exact custom domains that no other certificate covers,
     /// and separately those of the hosts for which the CA would issue no certificate.
-    pub(super) fn wanted(&self, snapshot: &Snapshot) -> (Vec<Wanted>, BTreeSet<String>) {
+    pub(super) fn wanted(&self, snapshot: &Snapshot) -> (Vec<CertificateSpec>, BTreeSet<String>) {
         let files = snapshot.certificate_files.iter();
         let files = files.filter(|file| file.ports.iter().any(|port| port == "proxy"));
         let covered: BTreeSet<&str> =
@@ -32,7 +32,7 @@ impl Names {
             let wildcard = host.split_once('.').map(|(_, domain)| format!("*.{domain}"));
             covered.contains(host) || wildcard.is_some_and(|wildcard| covered.contains(&*wildcard))
         };
-        let hosts = snapshot.rules.exact_hosts().chain(snapshot.registry.reached.iter());
+        let hosts = snapshot.rules.exact_hosts().chain(snapshot.registry.verified_domains.iter());
         let hosts = hosts.filter_map(|(host, endpoint)| {
             let endpoint = snapshot.rules.hosts.find_in_file(host).unwrap_or(endpoint);
             (!snapshot.rules.is_passthrough(endpoint)).then_some(host)
@@ -47,15 +47,15 @@ impl Names {
 
     /// Prefers HTTP, which requires nothing from the owner of a domain but an address record.
     /// Custom domains do not fall back to DNS, which their owners have probably not delegated.
-    fn describe(&self, name: String, registry: &Registry) -> Wanted {
+    fn describe(&self, name: String, registry: &Registry) -> CertificateSpec {
         let is_own =
             self.domains.iter().any(|own| *own == name || own.strip_prefix("*.") == Some(&name));
         let (method, fallback) = if self.has_http_port && !name.starts_with("*.") {
-            (Method::Http01, self.dns.filter(|_| is_own))
+            (ChallengeType::Http01, self.dns.filter(|_| is_own))
         } else {
-            (self.dns.unwrap_or(Method::Dns01), None)
+            (self.dns.unwrap_or(ChallengeType::Dns01), None)
         };
         let tenant = registry.domains.get(&name).and_then(|id| registry.tenant_of(id.as_str()));
-        Wanted { name, method, fallback, is_own, tenant }
+        CertificateSpec { name, method, fallback, is_own, tenant }
     }
 }

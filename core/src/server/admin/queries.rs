@@ -7,7 +7,7 @@ use crate::basics::machine::Machine;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::api::Absence;
+use crate::cluster::api::MissingReason;
 use crate::cluster::gossip::State;
 use crate::server::cluster_query::response::Missing;
 use crate::server::cluster_query::{ClusterJob, Job, Refusal};
@@ -120,7 +120,7 @@ impl Queries {
         let query = Query {
             job: job.clone(),
             local: if is_local { local } else { Local::Done },
-            missing: dead.map(|(name, ..)| (name, Absence::Dead)).collect(),
+            missing: dead.map(|(name, ..)| (name, MissingReason::Dead)).collect(),
             queued: members.into(),
             asked: BTreeMap::new(),
             fallbacks: BTreeMap::new(),
@@ -150,7 +150,7 @@ impl Queries {
         match core::mem::replace(&mut query.local, Local::Node) {
             Local::Workers(job, silent, due) if silent == 0 || due <= now => {
                 let node = (silent > 0).then(|| self.config.node_id.clone());
-                query.missing.extend(node.map(|node| (node, Absence::Partial)));
+                query.missing.extend(node.map(|node| (node, MissingReason::Partial)));
                 self.actions.push_back(Action::AskNode(id, Arc::clone(&query.request), job));
             }
             local @ (Local::Workers(..) | Local::Node | Local::Done) => query.local = local,
@@ -177,8 +177,8 @@ impl Queries {
     }
 
     fn finish(&mut self, Query { request, job, queued, asked, mut missing, .. }: Query) {
-        missing.extend(asked.into_keys().map(|node| (node, Absence::Timeout)));
-        missing.extend(queued.into_iter().map(|(node, ..)| (node, Absence::Overloaded)));
+        missing.extend(asked.into_keys().map(|node| (node, MissingReason::Timeout)));
+        missing.extend(queued.into_iter().map(|(node, ..)| (node, MissingReason::Overloaded)));
         self.actions.push_back(match job {
             Job::Cluster(job) => Action::Finish(request, job, missing),
             Job::Status(status) if let Some(edit) = status.edit() => Action::Revoke(request, edit),
@@ -201,14 +201,14 @@ impl Query {
             (Ok((200, json)), Job::Cluster(job)) => {
                 job.query.merge_json(member.1, fallback, &json).err()
             }
-            (Ok((400 | 404, _)), _) => Some(Absence::Unsupported),
-            (Ok((503, _)), _) => Some(Absence::Overloaded),
-            (Ok((504, _)) | Err(Reason::NodeTimeout), _) => Some(Absence::Timeout),
-            (Ok(_), _) => Some(Absence::Failed),
-            (Err(_), _) => Some(Absence::Unreachable),
+            (Ok((400 | 404, _)), _) => Some(MissingReason::Unsupported),
+            (Ok((503, _)), _) => Some(MissingReason::Overloaded),
+            (Ok((504, _)) | Err(Reason::NodeTimeout), _) => Some(MissingReason::Timeout),
+            (Ok(_), _) => Some(MissingReason::Failed),
+            (Err(_), _) => Some(MissingReason::Unreachable),
         };
         let next = match fallback {
-            None => matches!(absence, Some(Absence::Unsupported)).then_some(0),
+            None => matches!(absence, Some(MissingReason::Unsupported)).then_some(0),
             Some(index) => absence.is_none().then_some(index + 1),
         };
         if let Some(next) = next.filter(|next| self.job.fallback_target(*next).is_some()) {

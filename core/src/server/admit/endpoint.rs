@@ -69,7 +69,7 @@ impl Admission {
     ) -> Result<(), Refusal> {
         if self.snapshot.registry.is_pending {
             Err(Refusal::Explained(Reason::Overloaded, NOT_READY))
-        } else if self.snapshot.registry.suspends(endpoint) {
+        } else if self.snapshot.registry.is_endpoint_suspended(endpoint) {
             Err(Refusal::Explained(Reason::Forbidden, SUSPENDED))
         } else if !is_tcp && self.snapshot.rules.is_passthrough(endpoint) {
             // This precedes the rule's checks, because a client repeats the request only after 421.

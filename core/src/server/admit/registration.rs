@@ -3,7 +3,7 @@
 use super::Admission;
 use crate::access::auth::Token;
 use crate::basics::reason::Reason;
-use crate::cluster::history::Introduction;
+use crate::cluster::history::AgentReport;
 use crate::interface::host::Port;
 use crate::protocols::head::{RequestHead, ResponseHead};
 use crate::protocols::http1::server::Request;
@@ -38,7 +38,7 @@ pub(in crate::server) struct AgentOrigin {
     /// The agent's address, which a trusted proxy may have supplied.
     pub(in crate::server) address: IpAddr,
     pub(in crate::server) on_proxy_port: bool,
-    pub(in crate::server) introduction: Introduction,
+    pub(in crate::server) introduction: AgentReport,
     /// Whether the tunnel accepts only calls from the user of the agent's token.
     pub(in crate::server) private: bool,
     /// The digest of the listener's key, which the tickets of its TCP connections name.
@@ -95,7 +95,7 @@ impl Admission {
         let origin = AgentOrigin {
             address: self.config.client_address(peer, &request.head.fields).unwrap_or(peer),
             on_proxy_port: port == Port::Proxy,
-            introduction: Introduction::read(&request.head.fields),
+            introduction: AgentReport::read(&request.head.fields),
             private: is_private,
             listener: Secret::read(&request.head.fields).map(Secret::digest),
             uptime: DurationHeader::Uptime.read(&request.head.fields),

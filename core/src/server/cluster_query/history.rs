@@ -98,7 +98,7 @@ impl ClusterQuery for Agents {
             expiring: parameters.parse("expiring")?,
             expires_within: parameters.parse("expires_within")?.map(Duration::from_secs),
             state: parameters.convert("state", state)?,
-            after: parameters.convert("after", AgentFilter::cursor)?,
+            after: parameters.convert("after", AgentFilter::parse_cursor)?,
         };
         Ok(Self(filter, limit(parameters)?))
     }

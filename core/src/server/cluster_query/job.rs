@@ -5,7 +5,7 @@ use super::{ClusterQuery, Context, PART_PREFIX, Parameters, Refusal, percent_dec
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
-use crate::cluster::api::Absence;
+use crate::cluster::api::MissingReason;
 use crate::server::admin::Operation;
 use crate::server::node::Node;
 use crate::server::status::query::StatusQuery;
@@ -156,7 +156,7 @@ pub(in crate::server) trait AnyQuery: Any + Debug + Send + Sync {
         from: InstanceId,
         fallback: Option<usize>,
         json: &[u8],
-    ) -> Result<(), Absence>;
+    ) -> Result<(), MissingReason>;
     /// Returns the whole result for an operator, or this node's part for another node.
     fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json;
 }
@@ -194,18 +194,18 @@ impl<Q: ClusterQuery> AnyQuery for (Q, Q::Part) {
         from: InstanceId,
         fallback: Option<usize>,
         json: &[u8],
-    ) -> Result<(), Absence> {
+    ) -> Result<(), MissingReason> {
         let other = match fallback.and_then(|index| self.fallback(index)) {
             Some(query) => Q::read_fallback(query, json),
             None => NodePart::read(json),
         };
-        let other = other.ok_or(Absence::Failed)?;
+        let other = other.ok_or(MissingReason::Failed)?;
         // Another node can take over the address of a member that has not been declared dead yet.
         if other.boot.is_some_and(|instance| instance != from.0) {
-            return Err(Absence::Unreachable);
+            return Err(MissingReason::Unreachable);
         }
         self.0.merge(&mut self.1, other.part);
-        if other.complete { Ok(()) } else { Err(Absence::Partial) }
+        if other.complete { Ok(()) } else { Err(MissingReason::Partial) }
     }
 
     fn finish(self: Box<Self>, node: &Node, cx: &Context<'_>, missing: &Missing) -> Json {

@@ -7,9 +7,9 @@ use super::{Answer, Lookup};
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
-use crate::cluster::management::domain::{Claim, Reach, challenge_subject, split_key};
+use crate::cluster::management::domain::{Claim, DnsStatus, challenge_subject, split_key};
 use crate::cluster::management::{Domain, DomainIndex, Entry, Index, owner};
-use crate::cluster::records::{self, Kind, NEVER};
+use crate::cluster::records::{self, Kind, NEVER_EXPIRES};
 use crate::routing::EndpointId;
 use crate::server::certificates::AcmeReport;
 use crate::server::config::NodeConfig;
@@ -49,7 +49,7 @@ impl Checker {
         domains: &DomainIndex,
     ) {
         for host in self.certificates.new_failures(report).collect::<Vec<_>>() {
-            if let Some(key) = domains.holder(host)
+            if let Some(key) = domains.routing_entry_key(host)
                 && let Some(endpoint) = domains.endpoint(key)
             {
                 self.check_now(now, key, endpoint);
@@ -73,7 +73,8 @@ impl Checker {
         let (id, key) = self.schedule.start(now, stretch)?;
         let (host, _) = split_key(&key);
         // A TXT record for a name does not prove the names below it.
-        let needs_text = index.domains.holder(host) != Some(&key) && !host.starts_with('*');
+        let needs_text =
+            index.domains.routing_entry_key(host) != Some(&key) && !host.starts_with('*');
         let proof = needs_text.then(|| proof_name(host));
         let challenge = self.site.challenge_record(host).map(|(name, _)| name);
         // Only a wildcard record answers for a random label.
@@ -96,11 +97,11 @@ impl Checker {
         let Some(key) = key else { return };
         let Some(endpoint) = index.domains.endpoint(&key) else { return };
         let (host, _) = split_key(&key);
-        if index.domains.holder(host) != Some(&key) {
+        if index.domains.routing_entry_key(host) != Some(&key) {
             if !self.prove(&key, answer, &index.domains, (records, writer)) {
                 return;
             }
-            Reach::forget(records, host);
+            DnsStatus::forget(records, host);
         }
         let is_reached = self.site.is_reached(answer);
         store(records, host, is_reached);
@@ -124,7 +125,8 @@ impl Checker {
         let endpoint = index.domains.endpoint(key).filter(|it| self.can_check(key, it));
         let Some(endpoint) = endpoint else { return self.schedule.remove(key) };
         let (host, interval) = (split_key(key).0, self.schedule.interval(key));
-        if index.domains.holder(host) == Some(key) && self.has_all_records(records, host) {
+        if index.domains.routing_entry_key(host) == Some(key) && self.has_all_records(records, host)
+        {
             // A check that is already planned settles the domain when it succeeds.
             if interval.is_none() {
                 self.settle(now, key, endpoint);
@@ -141,7 +143,7 @@ impl Checker {
         [host]
             .into_iter()
             .chain(challenge.as_deref())
-            .all(|it| Reach::read(records, it) == Reach::Reached)
+            .all(|it| DnsStatus::read(records, it) == DnsStatus::Verified)
     }
 
     fn can_check(&self, key: &str, endpoint: &EndpointId) -> bool {
@@ -169,23 +171,24 @@ impl Checker {
         if !self.site.proves(answer, tenant, endpoint) {
             return false;
         }
-        let blocked = domains.holder(host).is_some();
+        let blocked = domains.routing_entry_key(host).is_some();
         let new =
             Claim { proven: (!blocked).then(|| records.unix_time().as_unix()), blocked, ..*claim };
         if core::mem::replace(claim, new) == new {
             return false;
         }
         entry.seen.advance(writer);
-        records.put(Kind::DOMAIN, key.as_bytes(), &entry.encode(), NEVER).is_ok() && !blocked
+        records.put(Kind::DOMAIN, key.as_bytes(), &entry.encode(), NEVER_EXPIRES).is_ok()
+            && !blocked
     }
 }
 
 /// Stores whether a DNS record is in place, unless the lookup was inconclusive.
 fn store(records: &mut records::Machine, subject: &str, is_found: Option<bool>) {
-    match (is_found, Reach::read(records, subject)) {
-        (Some(true), _) => Reach::Reached.write(records, subject),
-        (Some(false), Reach::Reached) => Reach::Lost.write(records, subject),
-        (Some(false), Reach::Never | Reach::Lost) | (None, _) => {}
+    match (is_found, DnsStatus::read(records, subject)) {
+        (Some(true), _) => DnsStatus::Verified.write(records, subject),
+        (Some(false), DnsStatus::Verified) => DnsStatus::Lost.write(records, subject),
+        (Some(false), DnsStatus::NeverVerified | DnsStatus::Lost) | (None, _) => {}
     }
 }
 

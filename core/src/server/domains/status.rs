@@ -6,7 +6,7 @@ use super::site::proof_name;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::api::management::{DnsRecord, Domain};
-use crate::cluster::management::domain::Reach;
+use crate::cluster::management::domain::DnsStatus;
 use crate::routing::EndpointId;
 use crate::server::admin::Request;
 use crate::server::certificates::Row;
@@ -19,9 +19,9 @@ pub(in crate::server) enum Standing {
     /// DNS has the proof, but the domain already has another owner.
     Blocked,
     Assigned {
-        name: Reach,
+        name: DnsStatus,
         /// The state of the challenge record, which only a wildcard needs.
-        challenge: Reach,
+        challenge: DnsStatus,
     },
 }
 
@@ -49,12 +49,12 @@ impl Checker {
         if in_file.is_some_and(|holder| holder != endpoint) {
             return status(FAILED, OVERRIDDEN);
         }
-        let missing = delegation.clone().filter(|_| challenge != Reach::Reached);
+        let missing = delegation.clone().filter(|_| challenge != DnsStatus::Verified);
         let target = self.site.targets(endpoint).into_iter().next();
         // The challenge record stops the server's own wildcard record from matching these names.
         if let Some((parent, public)) =
             host.strip_prefix("*.").zip(self.site.public_domain_of(host))
-            && (missing.is_some() || reach != Reach::Reached)
+            && (missing.is_some() || reach != DnsStatus::Verified)
         {
             let mut domain = unreached(host, public, reach);
             domain.message =
@@ -62,11 +62,11 @@ impl Checker {
             domain.missing_records.push(record(parent, "CNAME", public));
             return domain.requiring(missing);
         }
-        if let Some(target) = target.filter(|_| reach != Reach::Reached) {
+        if let Some(target) = target.filter(|_| reach != DnsStatus::Verified) {
             return unreached(host, &target, reach).requiring(missing);
         }
         if missing.is_some() {
-            let state = if challenge == Reach::Lost { FAILED } else { PENDING };
+            let state = if challenge == DnsStatus::Lost { FAILED } else { PENDING };
             return status(state, &format!("{host} leads to this server")).requiring(missing);
         }
         if host.starts_with('*') && !is_certified && delegation.is_none() {
@@ -82,7 +82,7 @@ impl Checker {
         }
         match self.certificates.coverage(host, &snapshot.certificate_files, (now, request.unix)) {
             Coverage::Valid => status(ACTIVE, "the domain is ready"),
-            Coverage::Pending if reach == Reach::Never && in_file.is_none() => {
+            Coverage::Pending if reach == DnsStatus::NeverVerified && in_file.is_none() => {
                 status(FAILED, NO_TARGET)
             }
             Coverage::Pending => status(PENDING, "the certificate is being issued"),
@@ -131,8 +131,8 @@ impl Domain {
     }
 }
 
-fn unreached(host: &str, target: &str, reach: Reach) -> Domain {
-    let (state, finding) = if reach == Reach::Lost {
+fn unreached(host: &str, target: &str, reach: DnsStatus) -> Domain {
+    let (state, finding) = if reach == DnsStatus::Lost {
         (FAILED, "no longer leads to this server")
     } else {
         (PENDING, "does not lead to this server yet")

@@ -3,7 +3,7 @@
 use super::{Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::api::management::Change;
+use crate::cluster::api::management::AuditEntry;
 use crate::cluster::records::{self, Kind, Record};
 
 /// Lists the recent changes, newest first.
@@ -40,7 +40,7 @@ fn position_of(record: &Record) -> Option<u64> {
 }
 
 /// Hides from a tenant the changes of an earlier tenant with its name, and the operators' names.
-fn visible(tx: &Transaction<'_>, mut change: Change) -> Option<Change> {
+fn visible(tx: &Transaction<'_>, mut change: AuditEntry) -> Option<AuditEntry> {
     let Some(name) = tx.tenant() else { return Some(change) };
     if change.role != "tenant" {
         (change.actor, change.token_id) = Default::default();
@@ -53,7 +53,7 @@ fn visible(tx: &Transaction<'_>, mut change: Change) -> Option<Change> {
 pub(super) fn append(
     records: &mut records::Machine,
     writer: u32,
-    change: &Change,
+    change: &AuditEntry,
 ) -> Option<Record> {
     // A hybrid logical clock keeps the changes in order if the nodes' clocks differ.
     let last = records.iter(Kind::AUDIT).next_back().and_then(position_of);

@@ -4,7 +4,7 @@ use super::coverage::Coverage;
 use super::{Body, Error, Output, Transaction};
 use crate::basics::prelude::*;
 use crate::basics::seed::fnv1a;
-use crate::cluster::api::management::{BackupPage, Change};
+use crate::cluster::api::management::{AuditEntry, BackupPage};
 use crate::cluster::management::usage::Watermark;
 use crate::cluster::records::{Kind, Record};
 use data_encoding::{BASE64, HEXLOWER};
@@ -26,7 +26,7 @@ pub(in crate::server) fn export(tx: &mut Transaction<'_>) -> Result<Output, Erro
     }
     let (first, key) = cursor.split_first().unwrap_or((&0, &[]));
     let all = (0..).zip(KINDS).skip(usize::from(*first)).flat_map(|(at, kind): (u8, _)| {
-        let records = tx.records.after(kind, if at == *first { key } else { &[] });
+        let records = tx.records.iter_after(kind, if at == *first { key } else { &[] });
         records.filter(|it| !Watermark::is_in(it)).map(move |record| (at, record))
     });
     let (mut bytes, mut count, mut next) = (Vec::new(), 0, None);
@@ -74,8 +74,8 @@ fn checksum(bytes: &[u8]) -> String {
     format!("{:016x}", fnv1a(bytes))
 }
 
-pub(super) fn change(action: &str, object: String) -> Change {
-    Change { action: action.into(), object, ..Change::default() }
+pub(super) fn change(action: &str, object: String) -> AuditEntry {
+    AuditEntry { action: action.into(), object, ..AuditEntry::default() }
 }
 
 /// The contents of a backup. Restrictions precede credentials, so that a restore in progress admits

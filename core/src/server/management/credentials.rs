@@ -10,7 +10,7 @@ use crate::cluster::api::management as api;
 use crate::cluster::management::{
     Creator, Credential, Entry, Object as _, Scope, credential_prefix, grants, token,
 };
-use crate::cluster::records::{Kind, NEVER};
+use crate::cluster::records::{Kind, NEVER_EXPIRES};
 use crate::interface::host::Port;
 use serde_json::json;
 
@@ -127,7 +127,7 @@ fn children<'a>(tx: &'a Transaction<'_>, name: &str, id: &'a str) -> impl Iterat
 /// credential that must give up its record.
 fn require_capacity(tx: &Transaction<'_>, name: &str) -> Result<Option<String>, Error> {
     let all = tx.records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), "");
-    let keys = all.take_while(|_| tx.tenant().is_some()).filter(|it| it.expires == NEVER);
+    let keys = all.take_while(|_| tx.tenant().is_some()).filter(|it| it.expires == NEVER_EXPIRES);
     let end_of = |key: &str| tx.registry().credentials.get(key).map(|it| end(it.expires));
     let all: Vec<_> = keys.map(|it| (end_of(it.key_text()), it.key_text())).collect();
     let unix = tx.request.unix;

@@ -10,9 +10,11 @@ use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::acme::certificate_name;
 use crate::cluster::api::management as api;
-use crate::cluster::management::domain::{Claim, Reach, challenge_subject, claim_key, split_key};
+use crate::cluster::management::domain::{
+    Claim, DnsStatus, challenge_subject, claim_key, split_key,
+};
 use crate::cluster::management::{Domain, Entry, owner};
-use crate::cluster::records::{Kind, NEVER};
+use crate::cluster::records::{Kind, NEVER_EXPIRES};
 use crate::routing::EndpointId;
 use crate::server::domains::Standing;
 use serde_json::json;
@@ -22,9 +24,9 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
     let (listing, domains) = (&filter.listing, &tx.index.domains);
     let keys: &mut dyn Iterator<Item = &str> = match &listing.tenant {
         Some(name) if !tx.has_plain_names() => {
-            &mut domains.of_tenant(name).skip_while(|key| **key <= *listing.after)
+            &mut domains.keys_for_tenant(name).skip_while(|key| **key <= *listing.after)
         }
-        Some(_) | None => &mut domains.after(&listing.after),
+        Some(_) | None => &mut domains.keys_after(&listing.after),
     };
     let keys = keys.filter(|key| is_visible(tx, key));
     Ok(filter
@@ -40,7 +42,7 @@ pub(in crate::server) fn get(tx: &mut Transaction<'_>) -> Result<Output, Error> 
 /// Handles PUT and PATCH.
 pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let (host, domains) = (named(tx)?, &tx.index.domains);
-    let (keys, holder) = (visible(tx, &host), domains.holder(&host));
+    let (keys, holder) = (visible(tx, &host), domains.routing_entry_key(&host));
     // A claim without a proof must not keep the operator from creating the domain.
     let is_edit = tx.is_patch() || tx.has_if_match();
     let current = if is_edit || tx.tenant().is_some() { keys.first().copied() } else { holder };
@@ -67,11 +69,11 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
         let entry = read(tx, other);
         let proven = entry.object.as_ref().and_then(|it| it.claim?.proven);
         if proven.is_some() || has_same_owner(other) {
-            tx.write(other, &mut entry.retired(), None, NEVER)?;
+            tx.write(other, &mut entry.retired(), None, NEVER_EXPIRES)?;
         }
     }
     if holder.is_none() && key == host {
-        Reach::forget(tx.records, &host);
+        DnsStatus::forget(tx.records, &host);
     }
     tx.domains.check_now(tx.node.now, key, &endpoint);
     let mut output = Output::new(&view(tx, key)?).created(current.is_none());
@@ -100,8 +102,10 @@ fn warn_about_owner(tx: &Transaction<'_>, output: &mut Output, host: &str, endpo
 pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Error> {
     let host = named(tx)?;
     let (keys, own) = (visible(tx, &host), own_key(tx, &host));
-    let is_known =
-        tx.records.record(Kind::DOMAIN, own.as_bytes()).is_some_and(|it| it.expires == NEVER);
+    let is_known = tx
+        .records
+        .record(Kind::DOMAIN, own.as_bytes())
+        .is_some_and(|it| it.expires == NEVER_EXPIRES);
     let mut claims = tx.records.with_prefix(Kind::DOMAIN, claim_key(&host, ""), "");
     let was_claimed = tx.tenant().is_none() && claims.next().is_some();
     drop(claims);
@@ -114,12 +118,12 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
         let endpoint = tx.index.domains.endpoint(key).map_or("", EndpointId::as_str);
         save(tx, (key, endpoint), read(tx, key).retired(), None)?;
     }
-    if tx.index.domains.holder(&host).is_some_and(|holder| keys.contains(&holder)) {
-        Reach::forget(tx.records, &host);
+    if tx.index.domains.routing_entry_key(&host).is_some_and(|holder| keys.contains(&holder)) {
+        DnsStatus::forget(tx.records, &host);
     }
     if !is_known && tx.tenant().is_some() {
         // The operator's deleted entry names no tenant, so a repeated request needs this one.
-        _ = tx.write(&own, &mut read(tx, &own), None, NEVER);
+        _ = tx.write(&own, &mut read(tx, &own), None, NEVER_EXPIRES);
     }
     Ok(Output::deleted())
 }
@@ -128,13 +132,13 @@ pub(in crate::server) fn delete(tx: &mut Transaction<'_>) -> Result<Output, Erro
 pub(super) fn erase(tx: &mut Transaction<'_>, tenant: &str) {
     let domains = &tx.index.domains;
     // A claim for a plain name is indexed under that name.
-    let claims = domains.after("").filter(|key| split_key(key).1 == Some(tenant));
-    for key in domains.of_tenant(tenant).chain(claims).collect::<BTreeSet<_>>() {
+    let claims = domains.keys_after("").filter(|key| split_key(key).1 == Some(tenant));
+    for key in domains.keys_for_tenant(tenant).chain(claims).collect::<BTreeSet<_>>() {
         let (host, claimant) = split_key(key);
-        let expires = claimant.map_or(NEVER, |_| UnixTime::from_unix(0));
+        let expires = claimant.map_or(NEVER_EXPIRES, |_| UnixTime::from_unix(0));
         _ = tx.write(key, &mut read(tx, key).retired(), None, expires);
-        if domains.holder(host) == Some(key) {
-            Reach::forget(tx.records, host);
+        if domains.routing_entry_key(host) == Some(key) {
+            DnsStatus::forget(tx.records, host);
         }
     }
 }
@@ -152,8 +156,8 @@ fn own_key(tx: &Transaction<'_>, host: &str) -> String {
 /// Returns the keys of the domain and the claims that the caller may see, with the holder first.
 fn visible<'a>(tx: &Transaction<'a>, host: &str) -> Vec<&'a str> {
     let domains = &tx.index.domains;
-    let mut keys: Vec<_> = domains.of_host(host).filter(|key| is_visible(tx, key)).collect();
-    let holder = domains.holder(host);
+    let mut keys: Vec<_> = domains.keys_for_host(host).filter(|key| is_visible(tx, key)).collect();
+    let holder = domains.routing_entry_key(host);
     keys.sort_by_key(|key| Some(*key) != holder);
     keys
 }
@@ -198,7 +202,7 @@ fn require_claimable(tx: &Transaction<'_>, host: &str) -> Result<(), Error> {
     let domains = &tx.index.domains;
     tx.require_capacity(
         "domains",
-        domains.of_tenant(tenant).map(|key| domains.endpoint(key).is_some()),
+        domains.keys_for_tenant(tenant).map(|key| domains.endpoint(key).is_some()),
     )
 }
 
@@ -252,11 +256,11 @@ fn view(tx: &Transaction<'_>, key: &str) -> Result<api::Domain, Error> {
     let common = common(&entry);
     let Domain { endpoint, claim, .. } = entry.object.ok_or_else(|| missing(host))?;
     let id = endpoint.parse().map_err(|_| missing(host))?;
-    let holder = tx.index.domains.holder(host);
+    let holder = tx.index.domains.routing_entry_key(host);
     let standing = match claim.filter(|_| holder != Some(key)) {
         None => Standing::Assigned {
-            name: Reach::read(tx.records, host),
-            challenge: Reach::read(tx.records, &challenge_subject(host)),
+            name: DnsStatus::read(tx.records, host),
+            challenge: DnsStatus::read(tx.records, &challenge_subject(host)),
         },
         Some(it) if holder.is_some() && (it.blocked || it.proven.is_some()) => Standing::Blocked,
         Some(_) => Standing::Unproven,

@@ -7,7 +7,7 @@ use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
 use crate::basics::seed::{Rng, Seed};
 use crate::basics::time::Instant;
-use crate::cluster::api::management::Change;
+use crate::cluster::api::management::AuditEntry;
 use crate::cluster::gossip;
 use crate::cluster::management::token::InviteWriter;
 use crate::cluster::management::{
@@ -170,7 +170,7 @@ impl Management {
         &mut self,
         request: &Request,
         config: &NodeConfig,
-        mut change: Change,
+        mut change: AuditEntry,
         records: &mut records::Machine,
     ) -> Option<Record> {
         (change.time, change.node) = (request.unix, config.node_id.clone());
@@ -180,7 +180,7 @@ impl Management {
             change.token_id.extend(grant.id.as_ref().map(|id| id.without_issuer().text()));
         }
         let record = audit::append(records, self.writer, &change);
-        let Change { role, actor, token_id, action, object, fields, .. } = change;
+        let AuditEntry { role, actor, token_id, action, object, fields, .. } = change;
         let event = Event::Changed { role, actor, token_id, action, object, fields };
         self.actions.push_back(Action::Event(event));
         record

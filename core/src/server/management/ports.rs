@@ -7,7 +7,7 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::api::management as api;
-use crate::cluster::management::port::{PublicPort, Reservation, Target, key, ranges};
+use crate::cluster::management::port::{PublicPort, Reservation, Target, format_ranges, key};
 use crate::cluster::management::{Entry, PortIndex};
 use crate::cluster::records::{Kind, Record};
 use crate::routing::{EndpointId, Peers, Protocol, RouteKey, port_url};
@@ -29,7 +29,8 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
                 reservation(tx, number).and_then(|it| it.tenant.as_deref()) == tenant
             })
     };
-    let keys = tx.records.after(Kind::PORT, filter.listing.after.as_bytes()).map(Record::key_text);
+    let keys =
+        tx.records.iter_after(Kind::PORT, filter.listing.after.as_bytes()).map(Record::key_text);
     Ok(filter.page("ports", keys.filter(|key| key.parse().is_ok_and(is_listed)), |key| {
         let port = view(tx, key.parse().ok()?, Entry::read(tx.records, key));
         Some((port.status.clone(), json!(port)))
@@ -155,7 +156,7 @@ fn choose(tx: &mut Transaction<'_>, target: &Target) -> Result<u16, Error> {
     }
     let (range, tenant) = (reservations::range(tx)?, holder(tx, target));
     let own: Vec<_> =
-        tenant.iter().flat_map(|it| tx.index.ports.of_tenant(it, tx.registry())).collect();
+        tenant.iter().flat_map(|it| tx.index.ports.reserved_for(it, tx.registry())).collect();
     let mut idle: Vec<_> =
         own.iter().filter(|(n, it)| it.target.is_none() && range.contains(n)).collect();
     // The clients of a deleted port should not reach the tenant's next service.
@@ -188,7 +189,8 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
     if old != Some(&target) {
         let range = reservations::range(tx)?;
         if tx.tenant().is_none() && !range.contains(&number) {
-            let why = format!("expected a number within proxy.ports, which is {}", ranges(range));
+            let why =
+                format!("expected a number within proxy.ports, which is {}", format_ranges(range));
             return Err(Error::invalid("port", why));
         }
         tx.require_upgrade("public ports")?;
@@ -220,7 +222,7 @@ fn assign(tx: &mut Transaction<'_>, number: u16, assignment: Assignment) -> Resu
 fn require_available(tx: &Transaction<'_>, number: u16, force: bool) -> Result<(), Error> {
     let (ports, registry) = (&tx.index.ports, tx.registry());
     if let Some(name) = tx.tenant() {
-        let own = ranges(ports.of_tenant(name, registry).map(|(number, _)| number));
+        let own = format_ranges(ports.reserved_for(name, registry).map(|(number, _)| number));
         let own = if own.is_empty() { "no public ports" } else { &own };
         let why = format!(
             "port {number} is not reserved for {name}, who has {own}; only the server's operator \
@@ -293,7 +295,7 @@ fn current_target<'a>(tx: &Transaction<'a>, number: u16) -> Option<&'a Target> {
 fn is_assigned(tx: &Transaction<'_>, number: u16) -> bool {
     let is_visible = tx.tenant().is_none() || reservation(tx, number).is_some();
     current_target(tx, number).is_some()
-        || is_visible && tx.index.ports.is_contested(number, tx.registry(), tx.request.unix)
+        || is_visible && tx.index.ports.has_conflict(number, tx.registry(), tx.request.unix)
 }
 
 fn check_conditions(tx: &Transaction<'_>, number: u16) -> Result<(), Error> {
@@ -347,7 +349,7 @@ fn obstacle(
             "the port is closed, because a new tenant has taken the name {id}; to reopen it, the \
              operator runs pico port add {id} {number} --force"
         ))
-    } else if tx.registry().suspends(id) {
+    } else if tx.registry().is_endpoint_suspended(id) {
         Some("the port rejects all clients, because its tenant is suspended".into())
     } else if tx.node.snapshot.rules.closes_ports(id, &tx.node.config.token_ports) {
         Some(format!(

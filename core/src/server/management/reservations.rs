@@ -8,7 +8,7 @@ use crate::basics::prelude::*;
 use crate::basics::varint::{to_u64, to_usize};
 use crate::cluster::management::Entry;
 use crate::cluster::management::port::{PublicPort, Reservation, key};
-use crate::cluster::records::NEVER;
+use crate::cluster::records::NEVER_EXPIRES;
 
 /// A validated change of the ports that are reserved for a tenant.
 pub(super) struct Resize {
@@ -25,7 +25,7 @@ impl Resize {
         name: &str,
         wanted: Option<usize>,
     ) -> Result<Self, Error> {
-        let own: Vec<_> = tx.index.ports.of_tenant(name, tx.registry()).collect();
+        let own: Vec<_> = tx.index.ports.reserved_for(name, tx.registry()).collect();
         let mut numbers: BTreeSet<_> = own.iter().map(|(number, _)| *number).collect();
         let (wanted, mut writes) = (wanted.unwrap_or(own.len()), Vec::new());
         if wanted > own.len() {
@@ -83,7 +83,7 @@ impl Resize {
 
 /// Releases the ports of a tenant that has been deleted.
 pub(super) fn erase(tx: &mut Transaction<'_>, name: &str) {
-    for (number, reservation) in tx.index.ports.of_tenant(name, tx.registry()) {
+    for (number, reservation) in tx.index.ports.reserved_for(name, tx.registry()) {
         _ = write(tx, number, released(tx, reservation));
     }
 }
@@ -129,7 +129,7 @@ fn released(tx: &Transaction<'_>, reservation: &Reservation) -> Option<PublicPor
 
 fn write(tx: &mut Transaction<'_>, number: u16, port: Option<PublicPort>) -> Result<(), Error> {
     let mut entry = Entry::read(tx.records, &key(number));
-    tx.write(&key(number), &mut entry, port, NEVER)
+    tx.write(&key(number), &mut entry, port, NEVER_EXPIRES)
 }
 
 /// The number of ports of one tenant, whose records fit into one push.

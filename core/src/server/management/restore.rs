@@ -7,7 +7,7 @@ use super::backup::{change, decode_page, is_bookkeeping};
 use super::{Error, Output, Transaction};
 use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
-use crate::cluster::api::management::Restored;
+use crate::cluster::api::management::RestoreCounts;
 use crate::cluster::management::domain::split_key;
 use crate::cluster::management::port::{self, PublicPort};
 use crate::cluster::management::{
@@ -18,7 +18,7 @@ use crate::cluster::records::{Kind, Record, WriteError};
 /// The progress of restoring one page.
 struct Restore<'t, 'a> {
     tx: &'t mut Transaction<'a>,
-    counts: Restored,
+    counts: RestoreCounts,
     /// The objects that were created after the backup, under a name that the backup also has.
     kept: Vec<String>,
     /// The tenants among those that also exist in the backup.
@@ -90,14 +90,14 @@ impl Restore<'_, '_> {
     ) -> Result<(), WriteError> {
         let (records, to) = (&*self.tx.records, saved.generation);
         let pages = usage::copy_pages(records, name, from, to);
-        let domains = self.tx.index.domains.of_tenant(name);
+        let domains = self.tx.index.domains.keys_for_tenant(name);
         let mut owned: Vec<Record> = domains
             .filter_map(|key| records.record(Kind::DOMAIN, key.as_bytes()))
             .cloned()
             .collect();
         owned.extend(owned_rules(records, name, "").cloned());
         owned.extend(records.with_prefix(Kind::CREDENTIAL, credential_prefix(name), "").cloned());
-        let ports = self.tx.index.ports.of_tenant(name, self.tx.registry());
+        let ports = self.tx.index.ports.reserved_for(name, self.tx.registry());
         let ports = ports.filter_map(|it| records.record(Kind::PORT, port::key(it.0).as_bytes()));
         owned.extend(ports.cloned());
         for record in &owned {
@@ -150,7 +150,7 @@ impl Restore<'_, '_> {
     fn merge_domain(&mut self, record: &Record) -> Result<(), WriteError> {
         let (key, index) = (record.key_text(), self.tx.index);
         let (host, _) = split_key(key);
-        if let Some(holder) = index.domains.holder(host).filter(|it| *it != key)
+        if let Some(holder) = index.domains.routing_entry_key(host).filter(|it| *it != key)
             && let Some(saved) = Entry::<Domain>::decode(record)
             && saved.object.as_ref().is_some_and(|it| it.claim.is_none_or(|it| it.proven.is_some()))
             && self.tx.records.record(Kind::DOMAIN, &record.key).is_none()

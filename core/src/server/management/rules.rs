@@ -7,7 +7,7 @@ use crate::access::auth::EndpointPattern;
 use crate::access::endpoints::keys::{AccessMode, KEYS, Key, RuleKeys};
 use crate::basics::prelude::*;
 use crate::cluster::management::{Entry, owned_rules, owner};
-use crate::cluster::records::{Kind, NEVER, Record};
+use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
 use serde_json::{Map, Value, json};
 
@@ -67,7 +67,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let is_new = entry.object.is_none();
     if is_new {
-        let all = owned_rules(tx.records, owner(key), "").filter(|it| it.expires == NEVER);
+        let all = owned_rules(tx.records, owner(key), "").filter(|it| it.expires == NEVER_EXPIRES);
         tx.require_capacity(
             "rules",
             all.map(|it| tx.registry().rules.get(it.key_text()).is_some()),

@@ -8,12 +8,12 @@ use crate::access::endpoints::keys::RuleKeys;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::api::management as api;
-use crate::cluster::management::port::ranges;
+use crate::cluster::management::port::format_ranges;
 use crate::cluster::management::{
     Credential, Entry, Object, Tenant, TenantLimits, credential_prefix, owned_rules, owner,
     tenant_name, usage,
 };
-use crate::cluster::records::{Kind, NEVER, Record};
+use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use serde_json::{Map, Value, json};
 
 pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error> {
@@ -89,7 +89,7 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     if ports.is_change() && !is_new {
         // The ports have records of their own, but belong to the tenant's version.
         let tenant = entry.object.clone();
-        tx.write(&name, &mut entry, tenant, NEVER)?;
+        tx.write(&name, &mut entry, tenant, NEVER_EXPIRES)?;
         let change = tx.describe("update", format!("tenant {name}"), &name);
         tx.change.get_or_insert(change).fields.push("ports".into());
     }
@@ -104,8 +104,9 @@ pub(in crate::server) fn put(tx: &mut Transaction<'_>) -> Result<Output, Error> 
     }
     let all = is_new.then(|| tx.registry().port_numbers.iter()).into_iter().flatten();
     let own = all.filter(|(id, _)| owner(id) == name);
-    let closed =
-        ranges(own.flat_map(|(_, numbers)| numbers.iter().copied()).collect::<BTreeSet<_>>());
+    let closed = format_ranges(
+        own.flat_map(|(_, numbers)| numbers.iter().copied()).collect::<BTreeSet<_>>(),
+    );
     if !closed.is_empty() {
         let text = format!(
             "the ports {closed} led to names of {name}, and are closed; see pico port list"
@@ -200,7 +201,8 @@ pub(super) fn erase<T: Object>(tx: &mut Transaction<'_>, keys: &[String], genera
 }
 
 fn stored_view(tx: &Transaction<'_>, name: &str) -> Result<api::Tenant, Error> {
-    let ports = tx.index.ports.of_tenant(name, tx.registry()).map(|(number, _)| number).collect();
+    let ports =
+        tx.index.ports.reserved_for(name, tx.registry()).map(|(number, _)| number).collect();
     view(tx, name, Entry::read(tx.records, name), &ports)
 }
 
@@ -214,7 +216,7 @@ fn view(
     let Tenant { suspended, limits, metadata } = entry.object.ok_or_else(|| missing(name))?;
     let metadata = if tx.tenant().is_none() { metadata } else { Map::new() };
     let (ports, port_ranges) =
-        (!ports.is_empty()).then(|| (ports.len(), ranges(ports.clone()))).unzip();
+        (!ports.is_empty()).then(|| (ports.len(), format_ranges(ports.clone()))).unzip();
     Ok(api::Tenant { name: name.into(), suspended, limits, metadata, ports, port_ranges, common })
 }
 

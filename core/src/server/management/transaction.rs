@@ -8,9 +8,9 @@ use crate::basics::reason::Reason;
 use crate::basics::seed::{Rng, fnv1a};
 use crate::basics::sorted_set::SortedSet;
 use crate::basics::unix_time::UnixTime;
-use crate::cluster::api::management::{Change, Common};
+use crate::cluster::api::management::{AuditEntry, CommonFields};
 use crate::cluster::management::{Entry, Index, Object, Registry, epoch, grants, owner};
-use crate::cluster::records::{self, Kind, NEVER, Record};
+use crate::cluster::records::{self, Kind, NEVER_EXPIRES, Record};
 use crate::interface::host::Port;
 use crate::routing::PlainNames as _;
 use crate::server::admin::Request;
@@ -36,7 +36,7 @@ pub(in crate::server) struct Transaction<'a> {
     /// The records to send to the other nodes.
     pub(super) written: Vec<Record>,
     /// The entry for the audit log, once something has changed.
-    pub(super) change: Option<Change>,
+    pub(super) change: Option<AuditEntry>,
 }
 
 /// The parameters of a request for one page of a list.
@@ -253,17 +253,17 @@ impl<'a> Transaction<'a> {
             (None, Some(_)) => self.require_support().map(|()| ("create", SortedSet::new()))?,
             (Some(_), Some(_)) => ("update", old.keys().chain(new.keys()).collect()),
         };
-        self.write(key, entry, object, NEVER)?;
+        self.write(key, entry, object, NEVER_EXPIRES)?;
         let fields = names.into_iter().filter(|it| old.get(*it) != new.get(*it)).cloned().collect();
         let change = self.describe(action, format!("{} {key}", T::NAME), endpoint);
-        self.change = Some(Change { fields, ..change });
+        self.change = Some(AuditEntry { fields, ..change });
         Ok(())
     }
 
     /// Returns the audit log's entry for a change of an object that belongs to `endpoint`.
-    pub(super) fn describe(&self, action: &str, object: String, endpoint: &str) -> Change {
+    pub(super) fn describe(&self, action: &str, object: String, endpoint: &str) -> AuditEntry {
         let (tenant, epoch) = (Some(owner(endpoint).into()), self.epoch(endpoint));
-        Change { action: action.into(), object, tenant, epoch, ..Change::default() }
+        AuditEntry { action: action.into(), object, tenant, epoch, ..AuditEntry::default() }
     }
 
     /// Writes the next version of an entry. The record can be evicted after `expires`.
@@ -291,7 +291,7 @@ impl<'a> Transaction<'a> {
             return Ok(());
         }
         entry.etag = Some(common(entry).etag);
-        self.store(key, entry, NEVER)
+        self.store(key, entry, NEVER_EXPIRES)
     }
 
     fn store<T: Object>(
@@ -333,11 +333,11 @@ impl Listing {
 }
 
 /// Returns the fields that all objects have in responses.
-pub(super) fn common<T: Object>(entry: &Entry<T>) -> Common {
+pub(super) fn common<T: Object>(entry: &Entry<T>) -> CommonFields {
     // The tag must not depend on the object, which can contain hashes of passwords.
     let version = format!("{}", json!([entry.generation, entry.seen]));
     let etag = entry.etag.clone().unwrap_or_else(|| format!("{:016x}", fnv1a(version.as_bytes())));
-    Common { created: entry.created, updated: entry.updated, etag, ..Common::default() }
+    CommonFields { created: entry.created, updated: entry.updated, etag, ..CommonFields::default() }
 }
 
 /// Returns the fields of a value that serializes as a JSON object.

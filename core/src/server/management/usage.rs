@@ -48,7 +48,7 @@ pub(in crate::server) fn list(tx: &mut Transaction<'_>) -> Result<Output, Error>
         gaps.push(("unknown_tenant", "there is no tenant with this name"));
     }
     let first = query.tenant.as_deref().unwrap_or(&query.after.0);
-    let others = tx.records.after(Kind::TENANT, first.as_bytes()).map(Record::key_text);
+    let others = tx.records.iter_after(Kind::TENANT, first.as_bytes()).map(Record::key_text);
     let tenants = [first].into_iter().chain(others.take_while(|_| query.tenant.is_none()));
     let mut all = tenants.flat_map(|tenant| query.rows(tx, tenant));
     let limit = query.limit.unwrap_or(if query.is_csv { CSV_ROWS_MAX } else { Paging::USUAL });
@@ -140,7 +140,7 @@ fn date(text: &str, day: &str) -> Option<String> {
 
 fn csv(rows: &[Usage], query: &str, next: Option<String>) -> Reply {
     let mut text = format!("{}\r\n", Usage::CSV_HEADER);
-    text.extend(rows.iter().map(|row| row.csv() + "\r\n"));
+    text.extend(rows.iter().map(|row| row.to_csv() + "\r\n"));
     let mut reply = local_response::json(200, text.as_bytes());
     reply.0.fields.set(b"content-type", b"text/csv; charset=utf-8");
     if let Some(next) = next {

@@ -77,7 +77,7 @@ impl Node {
                 Action::Write { kind, key, value, expires } => {
                     has_written |= self.records.put(kind, key.as_bytes(), &value, expires).is_ok();
                 }
-                Action::Deliver(mut delivery) => {
+                Action::DeliverWebhook(mut delivery) => {
                     delivery.clock_correction = self.clocks().correction();
                     self.actions.push_back(ToDriver::Webhook(delivery.into()).send());
                 }

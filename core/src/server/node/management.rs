@@ -7,7 +7,7 @@ use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
-use crate::cluster::api::management::Change;
+use crate::cluster::api::management::AuditEntry;
 use crate::cluster::gossip::{self, METADATA_PROGRAM, Member, State};
 use crate::cluster::records::{Input, Kind, Page, Push, WriteLockRequest};
 use crate::routing::Peers;
@@ -33,14 +33,19 @@ impl Node {
         while let Some(action) = self.write_lock.poll(self.clock.now(), &members) {
             match action {
                 write_lock::Action::Ask(addr, mut request, due) => {
-                    request.after = request.after.max(self.records.cursor(request.to));
+                    request.after_sequence =
+                        request.after_sequence.max(self.records.cursor(request.to));
                     if let Some(cluster) = &mut self.cluster {
                         cluster.dial(Purpose::WriteLock(request, request.encode()), addr, due);
                         self.actions.append(&mut cluster.actions);
                     }
                 }
                 write_lock::Action::Grant((worker, to), request) => {
-                    let bytes = self.records.page(request.to, request.after, &Kind::is_object);
+                    let bytes = self.records.encode_page(
+                        request.to,
+                        request.after_sequence,
+                        &Kind::is_object,
+                    );
                     self.send_to_worker(worker, ToWorker::SyncResponse { to, bytes });
                 }
                 write_lock::Action::Run { changes, is_granted } => {
@@ -119,7 +124,7 @@ impl Node {
     /// Adds a change outside of the management API, such as a revocation, to the audit log.
     pub(super) fn audit(&mut self, request: &Request, action: &str, object: String) {
         if let Some(management) = &mut self.management {
-            let change = Change { action: action.into(), object, ..Change::default() };
+            let change = AuditEntry { action: action.into(), object, ..AuditEntry::default() };
             management.audit(request, &self.config, change, &mut self.records);
             self.pump_records();
         }

@@ -63,7 +63,7 @@ use crate::basics::sorted_set::SortedSet;
 use crate::basics::time::{Instant, Monotonic};
 use crate::basics::varint::to_usize;
 use crate::cluster::history::{History, Input as HistoryInput};
-use crate::cluster::management::port::Failures;
+use crate::cluster::management::port::BindFailures;
 use crate::cluster::management::usage::Ledger;
 use crate::cluster::{gossip, records};
 use crate::interface::event::{self, Events};
@@ -127,7 +127,7 @@ pub struct Node {
     confirmations: confirmations::Confirmations,
     management: Option<Management>,
     /// The public ports on which each worker cannot listen.
-    port_failures: BTreeMap<WorkerId, Failures>,
+    port_failures: BTreeMap<WorkerId, BindFailures>,
     queries: Queries,
     last_use: LastUse,
     api_rates: TenantRates,

@@ -5,14 +5,14 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::unix_time::UnixTime;
 use crate::cluster::management::PortIndex;
-use crate::cluster::management::port::{Failures, failures_key};
-use crate::cluster::records::{Kind, NEVER, Record};
+use crate::cluster::management::port::{BindFailures, failures_key};
+use crate::cluster::records::{Kind, NEVER_EXPIRES, Record};
 use crate::interface::event::Event;
 use crate::server::management::ports::live_failures;
 
 impl Node {
     /// Handles a worker's report.
-    pub(super) fn on_port_failures(&mut self, worker: WorkerId, failures: Failures) {
+    pub(super) fn on_port_failures(&mut self, worker: WorkerId, failures: BindFailures) {
         let known = self.port_failures.entry(worker).or_default();
         for (cause, numbers) in &failures {
             let is_new = |number: &&u16| known.get(cause).is_none_or(|it| !it.contains(number));
@@ -36,7 +36,7 @@ impl Node {
     /// Updates this node's record, which can also be left from an earlier run. The caller must then
     /// pump the records.
     pub(super) fn write_port_failures(&mut self) {
-        let mut all = Failures::new();
+        let mut all = BindFailures::new();
         let each = self.port_failures.values().flatten();
         let each = each.flat_map(|(cause, numbers)| numbers.iter().map(move |it| (cause, *it)));
         for (cause, number) in each.take(FAILURES_MAX) {
@@ -46,7 +46,7 @@ impl Node {
         let value = serde_json::to_vec(&all).ok().filter(|_| !all.is_empty());
         if self.records.get(Kind::PORT, &key) != value.as_deref() {
             _ = match value {
-                Some(value) => self.records.put(Kind::PORT, &key, &value, NEVER),
+                Some(value) => self.records.put(Kind::PORT, &key, &value, NEVER_EXPIRES),
                 None => self.records.delete_until(Kind::PORT, &key, UnixTime::from_unix(0)),
             };
         }

@@ -30,13 +30,13 @@ impl Node {
     pub(super) fn erase_deleted_tenants(&mut self, registry: &Registry) {
         let (now, before) = (self.clock.now(), &self.snapshot.registry.tenants);
         for name in registry.tenants.changes_since(before) {
-            if let Some(&TenantState { epoch: epoch @ 1.., deleted, exists, .. }) =
+            if let Some(&TenantState { epoch: epoch @ 1.., deleted_at, exists, .. }) =
                 registry.tenants.get(name)
                 && before.get(name).is_none_or(|old| (old.epoch, old.exists) != (epoch, exists))
             {
                 self.traffic.erase(now, name, exists);
                 if let Some(history) = &mut self.history {
-                    let deletion = Deletion { epoch, unix: deleted, is_reused: exists };
+                    let deletion = Deletion { epoch, deleted_at, is_name_reused: exists };
                     history.handle(now, Input::TenantDeleted(name.into(), deletion));
                 }
             }

@@ -90,7 +90,7 @@ impl Node {
     /// Erases the usage that is void after a change of this record.
     pub(super) fn erase_void_usage(&mut self, changed: &Record) {
         if let Some(management) = &self.management {
-            usage::erase_void(changed, management.registry(), &mut self.records);
+            usage::erase_deleted_tenant(changed, management.registry(), &mut self.records);
         }
     }
 

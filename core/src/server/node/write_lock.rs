@@ -94,7 +94,7 @@ impl WriteLock {
     /// Handles the result of an [`Action::Ask`]. The caller merges the page's records.
     pub(super) fn on_response(&mut self, request: WriteLockRequest, page: Option<&Page>) {
         if let Some(page) = page {
-            self.cursors.insert(request.to, page.through);
+            self.cursors.insert(request.to, page.up_to_sequence);
         }
         if let Some(round) = self.round.as_mut().filter(|it| it.ticket == request.ticket) {
             // A node with further pages is asked again.
@@ -127,9 +127,13 @@ impl WriteLock {
             match round.asked.get(&to) {
                 None if in_time => {
                     round.asked.insert(to, Answer::Awaited);
-                    let after = self.cursors.get(&to).copied().unwrap_or(0);
-                    let request =
-                        WriteLockRequest { from: self.me, ticket: round.ticket, to, after };
+                    let after_sequence = self.cursors.get(&to).copied().unwrap_or(0);
+                    let request = WriteLockRequest {
+                        from: self.me,
+                        ticket: round.ticket,
+                        to,
+                        after_sequence,
+                    };
                     return Some(Action::Ask(addr, request, round.due));
                 }
                 Some(Answer::Awaited) => is_over = false,

@@ -3,22 +3,22 @@
 use super::list::List;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::cluster::api::history::{Agent, Page, Unattributed};
-use crate::cluster::api::problems::{Affected, Problem};
+use crate::cluster::api::history::{Agent, Page, UnattributedEvent};
+use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::history::view::{AgentFilter, View, Window};
 
 /// Adds the addresses of recently refused connections that belong to no endpoint.
 pub(super) fn refused(list: &mut List, history: &View<'_>, now: Instant) {
     let window = Window { since: Some(REFUSED_FOR), ..Window::default() };
     let mut seen = BTreeSet::new();
-    for Unattributed { item, mut endpoints, endpoints_total, .. } in
+    for UnattributedEvent { item, mut endpoints, endpoints_total, .. } in
         history.unattributed(now, window).items
     {
         if let (Some(cause), Some(address)) = (item.reason, item.who.address)
             && seen.insert((cause, address))
         {
             let problem = Problem::warning("refused", item.message).reason(cause.name());
-            let mut affected = Affected::new("address", &address.to_string());
+            let mut affected = AffectedResource::new("address", &address.to_string());
             affected.possible_endpoint = endpoints.pop().filter(|_| endpoints_total == 1);
             list.add(problem.hint(cause.hint()).at(item.last_ms), affected);
         }
@@ -29,7 +29,11 @@ pub(super) fn refused(list: &mut List, history: &View<'_>, now: Instant) {
 pub(super) fn connected(list: &mut List, history: &View<'_>, now: Instant, limit: usize) {
     let mut add = |problem, page: &Page<Agent>| {
         let names = page.items.iter().filter_map(|agent| agent.endpoints.first());
-        list.add_all(problem, page.total, names.map(|name| Affected::new("endpoint", name)));
+        list.add_all(
+            problem,
+            page.total,
+            names.map(|name| AffectedResource::new("endpoint", name)),
+        );
     };
     let filter = AgentFilter { expiring: Some(true), ..AgentFilter::default() };
     let found = history.agents(now, &filter, limit);

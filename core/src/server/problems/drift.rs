@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{Affected, Problem};
+use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::server::node::Node;
 
 /// The digest of what each configuration key has loaded on one node. Digests depend on secrets, so
@@ -41,7 +41,7 @@ fn compare(
     let message = format!("the {contents} differ between nodes ({key})");
     let mut problem = Problem::warning("config_differs", message).hint(hint);
     problem.reason = Some(String::from(key).into());
-    list.add_all(problem, odd.len(), odd.iter().map(|name| Affected::new("node", name)));
+    list.add_all(problem, odd.len(), odd.iter().map(|name| AffectedResource::new("node", name)));
 }
 
 /// Adds the live nodes that do not enforce this node's managed objects.
@@ -53,7 +53,7 @@ pub(super) fn objects(list: &mut List, node: &Node) {
     )
     .hint("upgrade the node to 0.1.4 or later");
     for name in node.older_nodes().filter(|_| registry.ports.len() + registry.wildcards.len() > 0) {
-        list.add(problem.clone(), Affected::new("node", name));
+        list.add(problem.clone(), AffectedResource::new("node", name));
     }
     if registry.tenants.is_empty() && registry.rules.is_empty() && registry.domains.is_empty() {
         return;
@@ -62,7 +62,7 @@ pub(super) fn objects(list: &mut List, node: &Node) {
     let problem = Problem::error("objects_not_enforced", message)
         .hint("upgrade the node to 0.1.3 or later, and set cluster.keys-file on all nodes");
     for name in node.unsupported_nodes() {
-        list.add(problem.clone(), Affected::new("node", name));
+        list.add(problem.clone(), AffectedResource::new("node", name));
     }
 }
 

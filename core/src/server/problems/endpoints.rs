@@ -2,8 +2,8 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{Affected, Problem};
-use crate::cluster::history::view::Loss;
+use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::history::view::LostEndpoint;
 use crate::proxy::traffic::{Diagnosis, State};
 use crate::routing::RouteKey;
 use crate::server::cluster_query::Context;
@@ -13,7 +13,8 @@ use crate::server::traffic::Part;
 /// Adds the problems of all endpoints, and returns the number of lost endpoints.
 pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &Part) -> usize {
     let history = node.history().map(|history| history.view(cx.tenant()));
-    let mut losses = history.as_ref().map(|it| it.losses(cx.now, LOST_FOR)).unwrap_or_default();
+    let mut losses =
+        history.as_ref().map(|it| it.lost_endpoints(cx.now, LOST_FOR)).unwrap_or_default();
     let lost: BTreeSet<_> = losses.iter().map(|loss| loss.endpoint.as_str()).collect();
     add_losses(list, &mut losses);
     let mut count = lost.len();
@@ -42,9 +43,9 @@ pub(super) fn find(list: &mut List, node: &Node, cx: &Context<'_>, traffic: &Par
         };
         let problem =
             Problem::warning(kind, message).error_if(state != State::Slow && kind != STOPPED);
-        let affected = keys.iter().map(|key| Affected {
+        let affected = keys.iter().map(|key| AffectedResource {
             protocol: Some(key.protocol.name().into()),
-            ..Affected::new("endpoint", key.id.as_str())
+            ..AffectedResource::new("endpoint", key.id.as_str())
         });
         let problem = Problem { hint: Some(as_hint(remedy).into()), ..problem.reason(cause) };
         list.add_all(problem, keys.len(), affected);
@@ -61,7 +62,7 @@ fn as_hint(remedy: &str) -> String {
     remedy.trim_end_matches('.').split(". ").map(clause).collect::<Vec<_>>().join("; ")
 }
 
-fn add_losses(list: &mut List, losses: &mut [Loss<'_>]) {
+fn add_losses(list: &mut List, losses: &mut [LostEndpoint<'_>]) {
     let mut by_owner: BTreeMap<u64, usize> = BTreeMap::new();
     for loss in &*losses {
         *by_owner.entry(loss.owner).or_default() += 1;
@@ -71,7 +72,7 @@ fn add_losses(list: &mut List, losses: &mut [Loss<'_>]) {
         (it.cause, it.refusal, by_owner.get(&it.owner).copied(), core::cmp::Reverse(it.lifetime))
     });
     for group in losses.chunk_by(|a, b| (a.cause, a.refusal) == (b.cause, b.refusal)) {
-        let Some(&Loss { cause, refusal, .. }) = group.first() else { continue };
+        let Some(&LostEndpoint { cause, refusal, .. }) = group.first() else { continue };
         let mut message = String::from(cause.message());
         if let Some(refusal) = refusal {
             message.extend(["; reconnecting failed: ", refusal.message()]);
@@ -80,8 +81,9 @@ fn add_losses(list: &mut List, losses: &mut [Loss<'_>]) {
         let problem = Problem::error("offline", message)
             .reason(latest.name())
             .hint(latest.hint().or(cause.hint()))
-            .at(group.iter().map(|loss| loss.since).max());
-        let affected = group.iter().map(|loss| Affected::new("endpoint", loss.endpoint.as_str()));
+            .at(group.iter().map(|loss| loss.offline_since).max());
+        let affected =
+            group.iter().map(|loss| AffectedResource::new("endpoint", loss.endpoint.as_str()));
         list.add_all(problem, group.len(), affected);
     }
 }

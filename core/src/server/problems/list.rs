@@ -1,7 +1,7 @@
 //! Builds the list of problems.
 
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{Affected, Problem};
+use crate::cluster::api::problems::{AffectedResource, Problem};
 
 /// The problems found so far. Equal problems share an entry, so that a common one hides no other.
 pub(super) struct List {
@@ -14,7 +14,7 @@ impl List {
         Self { problems: Vec::new(), names_max }
     }
 
-    pub(super) fn add(&mut self, problem: Problem, affected: Affected) {
+    pub(super) fn add(&mut self, problem: Problem, affected: AffectedResource) {
         self.add_all(problem, 1, [affected].into_iter());
     }
 
@@ -23,7 +23,7 @@ impl List {
         &mut self,
         mut new: Problem,
         total: usize,
-        affected: impl Iterator<Item = Affected>,
+        affected: impl Iterator<Item = AffectedResource>,
     ) {
         let is_same = |old: &&mut Problem| {
             (&old.kind, &old.severity, &old.message) == (&new.kind, &new.severity, &new.message)
@@ -70,7 +70,7 @@ impl Problem {
     }
 }
 
-impl Affected {
+impl AffectedResource {
     pub(super) fn new(kind: &'static str, name: &str) -> Self {
         Self { kind: kind.into(), name: name.into(), ..Self::default() }
     }

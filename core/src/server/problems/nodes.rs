@@ -2,7 +2,7 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{Affected, Problem};
+use crate::cluster::api::problems::{AffectedResource, Problem};
 use crate::cluster::gossip::{self, State, View};
 use crate::server::certificates::Row;
 use crate::server::cluster_query::Context;
@@ -41,7 +41,7 @@ pub(super) fn membership(list: &mut List, node: &Node, cx: &Context<'_>) {
             State::Alive | State::Leaving | State::Left => continue,
         };
         let since = cx.request.unix.saturating_sub(cx.now.since(since).as_secs());
-        list.add(problem.at(since * 1_000), Affected::new("node", member.id.as_str()));
+        list.add(problem.at(since * 1_000), AffectedResource::new("node", member.id.as_str()));
     }
     for skew in node.clocks().skews() {
         let problem = Problem::warning("clock_skew", skew.describe())
@@ -49,7 +49,7 @@ pub(super) fn membership(list: &mut List, node: &Node, cx: &Context<'_>) {
             .hint("synchronize the clocks with NTP, because tokens depend on the time");
         // Without a majority, either clock may be the wrong one.
         for name in [skew.node].into_iter().chain(skew.reference) {
-            list.add(problem.clone(), Affected::new("node", name));
+            list.add(problem.clone(), AffectedResource::new("node", name));
         }
     }
 }
@@ -57,7 +57,7 @@ pub(super) fn membership(list: &mut List, node: &Node, cx: &Context<'_>) {
 /// Adds the problems that the node `name` reports about itself.
 pub(super) fn health(list: &mut List, name: &str, health: &Health, unix: u64) {
     let mut add =
-        |problem: Problem, hint| list.add(problem.hint(hint), Affected::new("node", name));
+        |problem: Problem, hint| list.add(problem.hint(hint), AffectedResource::new("node", name));
     if !health.join_failures.is_empty() {
         let message = format!(
             "the node cannot join the cluster, so it lacks the other nodes' endpoints and recent \
@@ -91,7 +91,7 @@ pub(super) fn usage_full(list: &mut List, nodes: &BTreeSet<String>) {
     for name in nodes {
         let problem = Problem::error("usage_full", "the storage for the usage of tenants is full")
             .hint("delete unused tenants; new usage is lost if the node stops before then");
-        list.add(problem, Affected::new("node", name));
+        list.add(problem, AffectedResource::new("node", name));
     }
 }
 
@@ -107,7 +107,7 @@ pub(super) fn renewals(list: &mut List, all: &BTreeMap<String, Renewal>, unix: u
         let problem = Problem::warning("renewal_failing", message)
             .error_if(not_after.is_none_or(|end| end <= unix))
             .hint("Pico keeps retrying; see pico status certificates");
-        list.add(problem, Affected::new("certificate", name));
+        list.add(problem, AffectedResource::new("certificate", name));
     }
 }
 

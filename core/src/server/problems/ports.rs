@@ -2,26 +2,26 @@
 
 use super::list::List;
 use crate::basics::prelude::*;
-use crate::cluster::api::problems::{Affected, Problem};
-use crate::cluster::management::port::ranges;
+use crate::cluster::api::problems::{AffectedResource, Problem};
+use crate::cluster::management::port::format_ranges;
 use crate::server::node::Node;
 
 /// Adds the nodes that cannot listen on a port, and the ports that a partition has closed.
 pub(super) fn find(list: &mut List, node: &Node, unix: u64) {
     for (name, cause, numbers) in node.unavailable_ports() {
-        let numbers = ranges(numbers.iter().copied());
+        let numbers = format_ranges(numbers.iter().copied());
         let message =
             format!("the node cannot listen on the public ports {numbers:.200}: {cause:.200}");
         let problem = Problem::error("port_unavailable", message)
             .hint("stop the program that uses the port, and give all nodes the same proxy.ports");
-        list.add(problem, Affected::new("node", name));
+        list.add(problem, AffectedResource::new("node", name));
     }
     let Some(ports) = node.ports() else { return };
     let message =
         "the sides of a partition gave the port to different endpoints or tenants, so it is closed";
     let problem = Problem::error("port_contested", message)
         .hint("assign or delete the port with pico port; pico tenant list shows who lacks ports");
-    for number in ports.numbers().filter(|it| ports.is_contested(*it, node.registry(), unix)) {
-        list.add(problem.clone(), Affected::new("port", &number.to_string()));
+    for number in ports.numbers().filter(|it| ports.has_conflict(*it, node.registry(), unix)) {
+        list.add(problem.clone(), AffectedResource::new("port", &number.to_string()));
     }
 }

@@ -10,7 +10,9 @@ use crate::basics::prelude::*;
 use crate::basics::reason::Reason;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::cluster::history::{Agent, Cause, Input, Observation, Stranger, TunnelChange};
+use crate::cluster::history::{
+    Agent, Cause, Input, Observation, TunnelChange, UnattributedFailure,
+};
 use crate::cluster::management::TenantState;
 use crate::interface::event::Event;
 use crate::interface::host::{HandshakeFailure, Port};
@@ -176,10 +178,10 @@ impl Worker {
         let on_proxy_port = *port == Port::Proxy && self.config.agents_on_proxy_port;
         if self.has_history
             && (on_proxy_port || *port == Port::Upstream)
-            && let Some(cause) = Cause::of_handshake(*error)
+            && let Some(cause) = Cause::from_handshake_error(*error)
         {
             let alert = if let TlsError::Refused(alert) = error { Some(*alert) } else { None };
-            let stranger = Stranger::new(peer.ip(), cause, on_proxy_port);
+            let stranger = UnattributedFailure::new(peer.ip(), cause, on_proxy_port);
             let name = server_name.as_deref().unwrap_or_default();
             self.report_stranger(peer.ip(), stranger.with_tls(alert, name));
         }
@@ -196,7 +198,7 @@ impl Worker {
         let subject = grant.map_or("", |grant| &grant.name);
         let is_foreign = holder.as_ref().is_some_and(|it| {
             self.config.public_url.is_some() && it.is_foreign_subdomain(&endpoint)
-                || self.snapshot.registry.withholds(it, &endpoint)
+                || self.snapshot.registry.denies_plain_name_access(it, &endpoint)
         });
         if is_foreign {
             cause = Cause::Forbidden;
@@ -205,7 +207,7 @@ impl Worker {
         let is_named =
             patterns.filter(|it| it.fits(&endpoint)).map(EndpointPattern::is_single).max();
         if is_named.is_none() && self.config.token_ports.contains(&Port::Upstream) {
-            let stranger = Stranger::new(address, cause, on_proxy_port);
+            let stranger = UnattributedFailure::new(address, cause, on_proxy_port);
             return self.report_stranger(address, stranger.with_claim(endpoint, subject));
         }
         let owner = grant.and_then(|grant| grant.subject.clone());
@@ -220,9 +222,9 @@ impl Worker {
         }
     }
 
-    fn report_stranger(&mut self, address: IpAddr, stranger: Stranger) {
+    fn report_stranger(&mut self, address: IpAddr, stranger: UnattributedFailure) {
         if self.history.strangers.allows(self.clock.now(), Owner::at(address)) {
-            self.observe(Observation::Stranger(stranger));
+            self.observe(Observation::Unattributed(stranger));
         }
     }
 
@@ -234,7 +236,7 @@ impl Worker {
 /// Returns whether a refused agent belongs to a deleted tenant. Such agents may retry for ever.
 fn is_former_agent(tenant: &TenantState, holder: Option<&Principal>) -> bool {
     // Only the current tenant's credentials verify. A deleted credential has an empty grant.
-    let is_old = |it: &Principal| it.grant.issued <= tenant.deleted && it.tenant().is_none();
+    let is_old = |it: &Principal| it.grant.issued <= tenant.deleted_at && it.tenant().is_none();
     tenant.epoch > 0 && holder.map_or(!tenant.exists, is_old)
 }
 

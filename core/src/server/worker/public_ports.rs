@@ -7,7 +7,7 @@ use crate::basics::id::WorkerId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
-use crate::cluster::management::port::{Failures, key};
+use crate::cluster::management::port::{BindFailures, key};
 use crate::cluster::management::{OpenPort, Registry};
 use crate::interface::host::port_change::PortChange;
 use crate::routing::{EndpointId, Protocol};
@@ -101,7 +101,7 @@ impl PublicPorts {
             return None;
         }
         if core::mem::take(&mut self.has_changed) {
-            let mut all = Failures::new();
+            let mut all = BindFailures::new();
             for ((number, _), cause) in self.failures.iter() {
                 all.entry(cause.clone()).or_default().insert(*number);
             }

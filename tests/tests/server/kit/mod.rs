@@ -403,7 +403,13 @@ impl Rig {
         {
             let found = if is_credential(token.as_bytes()) {
                 let (registry, revocations) = (registry.as_deref(), &self.revocations);
-                let check = CredentialCheck { registry, revocations, port, now: self.unix, again };
+                let check = CredentialCheck {
+                    registry,
+                    revocations,
+                    port,
+                    now: self.unix,
+                    is_recheck: again,
+                };
                 check.verify(token.as_bytes()).map(Arc::new).map_err(Into::into)
             } else {
                 let role = if port == Port::Admin { self.admin_role } else { Role::User };

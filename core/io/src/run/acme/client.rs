@@ -13,7 +13,7 @@ use crate::sys::clock::Clock;
 use crate::sys::platform::Platform;
 use crate::sys::thread::spawn;
 use crate::transport::tls::ManagedCertificate;
-use pico_core::internal::acme::{ExternalAccount, Input, Manager, Method, Options};
+use pico_core::internal::acme::{ChallengeType, ExternalAccount, Input, Manager, Options};
 use pico_core::internal::certificates::{AcmeClient, Action, Names, ToAcme};
 use pico_core::internal::server::ToNode;
 use pico_core::node::{ControlPlane, Message};
@@ -68,12 +68,12 @@ impl Client {
         options.external_account =
             external.map(|(key_id, key)| ExternalAccount { key_id, hmac_key: key.0 });
         let manager = Manager::new(options, Box::new(AwsLc), &seed.fork("acme"));
-        let command = (!settings.dns_command.is_empty()).then_some(Method::Dns01Command);
+        let command = (!settings.dns_command.is_empty()).then_some(ChallengeType::Dns01Command);
         let names = Names {
             domains: settings.domains.clone(),
             has_public_ca: settings.has_public_ca(),
             has_http_port: server.redirect.is_some(),
-            dns: command.or(outputs.dns.is_some().then_some(Method::Dns01)),
+            dns: command.or(outputs.dns.is_some().then_some(ChallengeType::Dns01)),
             name_server: settings.name_server.clone(),
         };
         let ports = server.tls_ports.iter().filter(|port| settings.ports.contains(&port.port()));

@@ -6,7 +6,7 @@ use super::{action, row_limit, tenant_filter};
 use crate::cli::admin::Session;
 use crate::cli::flag;
 use clap::{ArgMatches, Command};
-use pico_core::internal::api::management::Change;
+use pico_core::internal::api::management::AuditEntry;
 use pico_io::run::Failure;
 
 pub(in crate::cli) fn command() -> Command {
@@ -21,11 +21,15 @@ pub(in crate::cli) fn fetch(
     matches: &ArgMatches,
     session: &mut Session,
 ) -> Result<String, Failure> {
-    let page = pages(session, ("/status/audit", Change::KEY), &["tenant"], matches)?;
-    Ok(if matches.get_flag("json") { format!("{page:#}") } else { output::table::<Change>(&page)? })
+    let page = pages(session, ("/status/audit", AuditEntry::KEY), &["tenant"], matches)?;
+    Ok(if matches.get_flag("json") {
+        format!("{page:#}")
+    } else {
+        output::table::<AuditEntry>(&page)?
+    })
 }
 
-impl Row for Change {
+impl Row for AuditEntry {
     const KEY: &str = "changes";
     const COLUMNS: &[&str] = &["TIME", "BY", "ACTION", "OBJECT", "FIELDS", "TOKEN", "NODE"];
     const OPTIONAL: &[&str] = &["NODE", "TOKEN", "FIELDS"];

@@ -8,7 +8,7 @@ use crate::cli::{flag, new_path_parser, path_parser};
 use clap::{ArgMatches, Command, ValueHint};
 use data_encoding::HEXLOWER;
 use http::Method;
-use pico_core::internal::api::management::{BackupPage, Restored};
+use pico_core::internal::api::management::{BackupPage, RestoreCounts};
 use pico_core::internal::management::is_bookkeeping;
 use pico_core::internal::records::Kind;
 use pico_io::config::{Refusal, create_private};
@@ -65,7 +65,7 @@ pub(super) fn check(matches: &ArgMatches) -> Result<(), Failure> {
 
 pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(), Failure> {
     let pages = load(matches)?;
-    let mut total = Restored::default();
+    let mut total = RestoreCounts::default();
     for (done, page) in pages.iter().enumerate() {
         let response = call(session, Method::POST, "/restore", page).map_err(|why| {
             warnings(&json!(total)).for_each(warn);
@@ -73,13 +73,13 @@ pub(super) fn restore(matches: &ArgMatches, session: &mut Session) -> Result<(),
             let progress = format!("{done} of {all} pages were restored, with {records} records");
             io::Error::other(format!("{why}\n{progress}; it is safe to repeat the command"))
         })?;
-        let part: Restored = parse(&response)?;
+        let part: RestoreCounts = parse(&response)?;
         total.restored += part.restored;
         total.unchanged += part.unchanged;
         total.superseded += part.superseded;
         collect_warnings(&mut total.warnings, &response);
     }
-    let Restored { restored, unchanged, superseded, .. } = total;
+    let RestoreCounts { restored, unchanged, superseded, .. } = total;
     let text = format!(
         "Restored {restored} records; {unchanged} were already present, and {superseded} were \
          changed or deleted after the backup."

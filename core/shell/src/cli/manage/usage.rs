@@ -41,7 +41,7 @@ pub(super) fn run(matches: &ArgMatches, session: &mut Session) -> Result<(), Fai
     let page = pages(session, ("/usage", Usage::KEY), &filters, matches)?;
     let mut csv = Usage::CSV_HEADER.to_owned();
     for row in parse::<Vec<Usage>>(&page[Usage::KEY])? {
-        csv.extend(["\n", &escape(&row.csv())]);
+        csv.extend(["\n", &escape(&row.to_csv())]);
     }
     output::print(matches, &page, &csv)
 }

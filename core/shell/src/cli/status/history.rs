@@ -8,7 +8,9 @@ use crate::cli::table::Table;
 use crate::cli::{flag, option};
 use clap::{Arg, ArgMatches, Command};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use pico_core::internal::api::history::{Agent, Endpoint, Item, Offline, Page, Unattributed, Who};
+use pico_core::internal::api::history::{
+    Agent, Endpoint, Item, OfflineEndpoint, Page, Participants, UnattributedEvent,
+};
 use pico_core::internal::api::{Envelope, Text};
 use pico_core::internal::history::Cause;
 use pico_core::routing::EndpointId;
@@ -204,11 +206,11 @@ fn endpoint_table(found: &Endpoint) -> (Table, Vec<String>) {
     (table, notes)
 }
 
-fn unattributed_table(page: &Page<Unattributed>) -> (Table, Vec<String>) {
+fn unattributed_table(page: &Page<UnattributedEvent>) -> (Table, Vec<String>) {
     let heads = &["TIME", "NODE", "ADDRESS", "SERVER NAME", "SUBJECT", "ENDPOINTS", "DETAILS"];
     let mut table =
         Table::new(heads).with_optional_columns(&["SUBJECT", "SERVER NAME", "NODE"]).with_prose();
-    for row @ Unattributed { item, .. } in page.items.iter().rev() {
+    for row @ UnattributedEvent { item, .. } in page.items.iter().rev() {
         let ([node, _, address, _, subject], mut details) =
             (cells(&item.who), item.message.clone());
         if item.event == "node_stopped" {
@@ -227,7 +229,7 @@ fn unattributed_table(page: &Page<Unattributed>) -> (Table, Vec<String>) {
     (table, hints(page.items.iter().filter_map(|row| hint(&row.item))))
 }
 
-fn offline_table(page: &Page<Option<Offline>>) -> (Table, Vec<String>) {
+fn offline_table(page: &Page<Option<OfflineEndpoint>>) -> (Table, Vec<String>) {
     let heads = &["ENDPOINT", "SINCE", "FOR>", "AGENT", "ADDRESS", "SUBJECT", "REASON"];
     let spare = &["AGENT", "SUBJECT", "ADDRESS", "SINCE"];
     let mut table = Table::new(heads).with_optional_columns(spare).with_prose();
@@ -289,8 +291,8 @@ fn agents_table(page: &Page<Agent>) -> (Table, Vec<String>) {
 }
 
 /// Returns the node, agent, address, version and subject.
-fn cells(who: &Who) -> [String; 5] {
-    let Who { node, agent, address, version, subject } = who.clone();
+fn cells(who: &Participants) -> [String; 5] {
+    let Participants { node, agent, address, version, subject } = who.clone();
     [node, agent, address.map(|it| it.to_string()), version, subject].map(Option::unwrap_or_default)
 }
 

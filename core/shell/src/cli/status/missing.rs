@@ -1,20 +1,20 @@
 //! The warning about nodes whose data is missing from a cluster-wide result.
 
-use pico_core::internal::api::{Absence, MissingNode};
+use pico_core::internal::api::{MissingNode, MissingReason};
 use pico_io::log;
 
 /// Returns a line that names the `missing` nodes of a response, if there are any.
 pub(super) fn warning(missing: &[MissingNode]) -> Option<String> {
     let describe = |MissingNode { node, reason }: &MissingNode| {
         let reason = match reason {
-            Absence::Dead => "dead",
-            Absence::Unreachable => "unreachable",
-            Absence::Timeout => "timed out",
-            Absence::Unsupported => "version too old",
-            Absence::Overloaded => "overloaded",
-            Absence::Failed => "failed",
-            Absence::Partial => "a worker did not reply",
-            Absence::Other(reason) => reason,
+            MissingReason::Dead => "dead",
+            MissingReason::Unreachable => "unreachable",
+            MissingReason::Timeout => "timed out",
+            MissingReason::Unsupported => "version too old",
+            MissingReason::Overloaded => "overloaded",
+            MissingReason::Failed => "failed",
+            MissingReason::Partial => "a worker did not reply",
+            MissingReason::Other(reason) => reason,
         };
         format!("{node} ({reason})")
     };

@@ -6,7 +6,7 @@ use crate::cli::admin::Session;
 use crate::cli::table::wrapped;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use pico_core::internal::api::Envelope;
-use pico_core::internal::api::problems::{Affected, Problem, Problems};
+use pico_core::internal::api::problems::{AffectedResource, Problem, Problems};
 use pico_io::log::escape;
 use pico_io::log::units::span;
 use serde_json::{Map, Value};
@@ -69,7 +69,7 @@ fn headline(problem: &Problem, now: u64) -> String {
     format!("  {names}{more}{state}: {message}{time}")
 }
 
-fn name(Affected { name, protocol, possible_endpoint, .. }: &Affected) -> String {
+fn name(AffectedResource { name, protocol, possible_endpoint, .. }: &AffectedResource) -> String {
     match possible_endpoint {
         Some(endpoint) => format!("{name} (possibly {endpoint})"),
         None => with_protocol(name.clone(), protocol.as_deref()),

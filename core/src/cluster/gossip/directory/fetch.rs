@@ -40,10 +40,10 @@ pub struct Fetch {
     /// The entries fetched so far, which are inconsistent until the log replay is done. This
     /// replica's sequence number starts at that of the first snapshot page and advances during the
     /// replay.
-    found: Replica,
+    entries: Replica,
     /// The log sequence number at which the latest snapshot page was read. The log replay must
     /// reach this number to make the snapshot consistent.
-    target: u64,
+    target_sequence: u64,
     /// The current stage, or the error that permanently failed the fetch.
     stage: Result<Stage, FetchError>,
     restarts: u32,
@@ -152,15 +152,15 @@ enum Stage {
 impl Fetch {
     /// Creates a fetch that starts at the first page.
     pub fn new(limits: FetchLimits) -> Self {
-        let found = Replica::new(limits.ring);
-        Self { found, target: 0, stage: Ok(Stage::Pages), restarts: 0, limits }
+        let entries = Replica::new(limits.ring);
+        Self { entries, target_sequence: 0, stage: Ok(Stage::Pages), restarts: 0, limits }
     }
 
     /// Returns the next request to send to the peer, or the error that failed the fetch.
     pub fn next(&self) -> Result<Step<'_>, FetchError> {
         Ok(match self.stage? {
-            Stage::Pages => Step::Page { after: self.found.last() },
-            Stage::Ops => Step::Ops { after: self.found.head() },
+            Stage::Pages => Step::Page { after: self.entries.last() },
+            Stage::Ops => Step::Ops { after: self.entries.head() },
             Stage::Done => Step::Done,
         })
     }
@@ -168,7 +168,7 @@ impl Fetch {
     /// Handles a page received from the peer.
     pub fn page(&mut self, page: Page) -> Result<(), FetchError> {
         let result = self.add(page);
-        self.settle(result)
+        self.apply_result(result)
     }
 
     /// Replays log entries received from the peer over the fetched pages. `first` is the sequence
@@ -176,59 +176,59 @@ impl Fetch {
     /// beyond it.
     pub fn ops(&mut self, first: u64, ops: impl IntoIterator<Item = Op>) -> Result<(), FetchError> {
         let result = self.replay(first, ops);
-        self.settle(result)
+        self.apply_result(result)
     }
 
     /// Restarts the fetch because the peer no longer retains the requested log entries.
     pub fn behind(&mut self) -> Result<(), FetchError> {
         let result = self.restart();
-        self.settle(result)
+        self.apply_result(result)
     }
 
     /// Replaces the contents of the replica `old` with the snapshot, and appends the differences to
     /// `changed`. The replica keeps its retention limits. On error, neither argument is modified.
     pub fn finish(self, old: &mut Replica, changed: &mut Vec<Op>) -> Result<(), FetchError> {
-        self.expect(Stage::Done)?;
-        let (held, came) = (old.head(), self.found.head());
+        self.expect_stage(Stage::Done)?;
+        let (held, came) = (old.head(), self.entries.head());
         if came < held {
             return Err(FetchError::Older { held, came });
         }
-        old.catch_up(self.found, changed);
+        old.replace_with(self.entries, changed);
         Ok(())
     }
 
     /// Returns the number of entries fetched so far.
     pub fn len(&self) -> usize {
-        self.found.len()
+        self.entries.len()
     }
 
     /// Returns `true` if no entries have been fetched.
     pub fn is_empty(&self) -> bool {
-        self.found.is_empty()
+        self.entries.is_empty()
     }
 
     fn add(&mut self, page: Page) -> Result<Stage, FetchError> {
-        self.expect(Stage::Pages)?;
+        self.expect_stage(Stage::Pages)?;
         let Page { entries, head, last } = page;
-        if head < self.target {
-            return Err(FetchError::HeadWentBack { before: self.target, came: head });
+        if head < self.target_sequence {
+            return Err(FetchError::HeadWentBack { before: self.target_sequence, came: head });
         }
-        self.target = head;
+        self.target_sequence = head;
         if entries.is_empty() && !last {
             return Err(FetchError::Empty);
         }
-        if self.found.is_empty() {
-            self.found = Replica::at(head, self.limits.ring);
+        if self.entries.is_empty() {
+            self.entries = Replica::with_head(head, self.limits.ring);
         }
         for entry in &entries {
-            if self.found.last().is_some_and(|before| *before >= entry.endpoint) {
+            if self.entries.last().is_some_and(|before| *before >= entry.endpoint) {
                 return Err(FetchError::OutOfOrder);
             }
             if entry.weight == 0 {
                 return Err(FetchError::NotServed);
             }
-            self.found.put(entry);
-            self.bounded()?;
+            self.entries.set_weight(entry);
+            self.check_size()?;
         }
         Ok(if last { self.replayed() } else { Stage::Pages })
     }
@@ -238,45 +238,45 @@ impl Fetch {
         first: u64,
         ops: impl IntoIterator<Item = Op>,
     ) -> Result<Stage, FetchError> {
-        self.expect(Stage::Ops)?;
-        let before = self.found.head();
+        self.expect_stage(Stage::Ops)?;
+        let before = self.entries.head();
         for (seq, op) in (first..=u64::MAX).zip(ops) {
-            self.found.follow(seq, [op], |_| {})?;
-            self.bounded()?;
+            self.entries.apply_with(seq, [op], |_| {})?;
+            self.check_size()?;
         }
-        if self.found.head() == before {
+        if self.entries.head() == before {
             return Err(FetchError::Empty);
         }
         Ok(self.replayed())
     }
 
     fn restart(&mut self) -> Result<Stage, FetchError> {
-        self.expect(Stage::Ops)?;
+        self.expect_stage(Stage::Ops)?;
         if self.restarts >= self.limits.restarts {
             return Err(FetchError::Forgotten);
         }
         self.restarts += 1;
-        self.found = Replica::new(self.limits.ring);
+        self.entries = Replica::new(self.limits.ring);
         Ok(Stage::Pages)
     }
 
-    fn expect(&self, stage: Stage) -> Result<(), FetchError> {
+    fn expect_stage(&self, stage: Stage) -> Result<(), FetchError> {
         if self.stage? == stage { Ok(()) } else { Err(FetchError::OutOfTurn) }
     }
 
-    fn bounded(&self) -> Result<(), FetchError> {
+    fn check_size(&self) -> Result<(), FetchError> {
         let limit = self.limits.entries;
-        if self.found.len() > limit { Err(FetchError::TooMany { limit }) } else { Ok(()) }
+        if self.entries.len() > limit { Err(FetchError::TooMany { limit }) } else { Ok(()) }
     }
 
     fn replayed(&self) -> Stage {
-        if self.found.head() < self.target { Stage::Ops } else { Stage::Done }
+        if self.entries.head() < self.target_sequence { Stage::Ops } else { Stage::Done }
     }
 
     /// Advances to the next stage, or stores the error and frees the fetched entries.
-    fn settle(&mut self, result: Result<Stage, FetchError>) -> Result<(), FetchError> {
+    fn apply_result(&mut self, result: Result<Stage, FetchError>) -> Result<(), FetchError> {
         if result.is_err() {
-            self.found = Replica::new(self.limits.ring);
+            self.entries = Replica::new(self.limits.ring);
         }
         self.stage = result;
         result.map(drop)

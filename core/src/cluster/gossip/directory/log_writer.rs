@@ -41,7 +41,7 @@ impl LogWriter {
         let first = self.log.head() + 1;
         let pending = core::mem::take(&mut self.pending);
         let ops = pending.into_iter().map(|(endpoint, weight)| Op { endpoint, weight });
-        let applied = self.log.follow(first, ops, |_| {});
+        let applied = self.log.apply_with(first, ops, |_| {});
         applied.expect("the new ops start directly after the head");
         first..self.log.head() + 1
     }

@@ -17,7 +17,7 @@ use thiserror::Error;
 pub struct Replica {
     state: BTreeMap<EndpointId, u8>,
     /// The most recent log entries. The last one is also the last entry applied to `state`.
-    ring: Ring,
+    recent_ops: Ring,
 }
 
 /// A page of a snapshot: a contiguous range of a replica's entries, sorted by key.
@@ -56,13 +56,13 @@ pub struct Behind {
 impl Replica {
     /// Creates an empty replica that has applied no log entries.
     pub fn new(limits: RingLimits) -> Self {
-        Self::at(0, limits)
+        Self::with_head(0, limits)
     }
 
     /// Creates an empty replica whose last sequence number is `head`, to be filled from a snapshot
-    /// with [`put`](Self::put).
-    pub(super) fn at(head: u64, limits: RingLimits) -> Self {
-        Self { state: BTreeMap::new(), ring: Ring::new(head, limits) }
+    /// with [`set_weight`](Self::set_weight).
+    pub(super) fn with_head(head: u64, limits: RingLimits) -> Self {
+        Self { state: BTreeMap::new(), recent_ops: Ring::new(head, limits) }
     }
 
     /// Applies the log entries `ops`, whose sequence numbers start at `first`. Appends those that
@@ -76,12 +76,12 @@ impl Replica {
         ops: impl IntoIterator<Item = Op>,
         changed: &mut Vec<Op>,
     ) -> Result<(), Gap> {
-        self.follow(first, ops, |op| changed.push(op.clone()))
+        self.apply_with(first, ops, |op| changed.push(op.clone()))
     }
 
     /// Like [`apply`](Self::apply), but calls `changed` for each log entry that changes an
     /// endpoint's weight.
-    pub(super) fn follow(
+    pub(super) fn apply_with(
         &mut self,
         first: u64,
         ops: impl IntoIterator<Item = Op>,
@@ -93,17 +93,17 @@ impl Replica {
         }
         for (seq, op) in (first..=u64::MAX).zip(ops) {
             if seq > head {
-                if self.put(&op) {
+                if self.set_weight(&op) {
                     changed(&op);
                 }
-                self.ring.push(op);
+                self.recent_ops.push(op);
             }
         }
         Ok(())
     }
 
     /// Sets an endpoint's weight without advancing the log. Returns `true` if the weight changed.
-    pub(super) fn put(&mut self, op: &Op) -> bool {
+    pub(super) fn set_weight(&mut self, op: &Op) -> bool {
         if op.weight == 0 {
             return self.state.remove(&op.endpoint).is_some();
         }
@@ -120,26 +120,28 @@ impl Replica {
     /// recent. Keeps this replica's retention limits and appends the differences to `changed`.
     ///
     /// Unchanged entries keep their name allocations, which are shared with other data structures.
-    pub(super) fn catch_up(&mut self, newer: Self, changed: &mut Vec<Op>) {
+    pub(super) fn replace_with(&mut self, newer: Self, changed: &mut Vec<Op>) {
         debug_assert!(newer.head() >= self.head(), "a replica must never move backward");
-        let limits = self.ring.limits();
+        let limits = self.recent_ops.limits();
         let start = changed.len();
         differences(&self.state, &newer.state, changed);
         if self.state.is_empty() {
             self.state = newer.state;
         } else {
             for op in changed.iter().skip(start) {
-                self.put(op);
+                self.set_weight(op);
             }
         }
-        self.ring = newer.ring;
-        self.ring.limit(limits);
+        self.recent_ops = newer.recent_ops;
+        self.recent_ops.set_limits(limits);
     }
 
     /// Returns the log entries after sequence number `seq`, with their sequence numbers. The
     /// iterator is empty if the replica has no later entries.
     pub fn after(&self, seq: u64) -> Result<impl Iterator<Item = (u64, &Op)>, Behind> {
-        self.ring.after(seq).ok_or_else(|| Behind { after: seq, floor: self.ring.floor() })
+        self.recent_ops
+            .ops_after(seq)
+            .ok_or_else(|| Behind { after: seq, floor: self.recent_ops.floor() })
     }
 
     /// Returns a snapshot page with the endpoints that sort after the name `after`. The page's
@@ -171,7 +173,7 @@ impl Replica {
     }
 
     /// Iterates over the reserved names, which start with `~`.
-    pub(crate) fn reserved(&self) -> impl Iterator<Item = &EndpointId> {
+    pub(crate) fn reserved_names(&self) -> impl Iterator<Item = &EndpointId> {
         self.state.range::<str, _>((Bound::Included("~"), Bound::Unbounded)).map(|(name, _)| name)
     }
 
@@ -183,7 +185,7 @@ impl Replica {
     /// Returns the number of endpoints that agents serve, excluding reserved names starting with
     /// `~`.
     pub fn endpoints(&self) -> usize {
-        self.state.len() - self.reserved().filter(|name| !name.is_route()).count()
+        self.state.len() - self.reserved_names().filter(|name| !name.is_route()).count()
     }
 
     /// Returns `true` if the replica has no entries.
@@ -193,7 +195,7 @@ impl Replica {
 
     /// Returns the head: the sequence number of the last log entry applied, or 0 if there is none.
     pub fn head(&self) -> u64 {
-        self.ring.head()
+        self.recent_ops.head()
     }
 
     /// Converts the replica into a map from endpoint to weight.

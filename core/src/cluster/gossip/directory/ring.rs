@@ -43,7 +43,7 @@ pub(super) struct Ring {
 }
 
 /// An iterator over log entries and their sequence numbers.
-pub(super) type Numbered<'a> =
+pub(super) type SequencedOps<'a> =
     Zip<RangeInclusive<u64>, alloc::collections::vec_deque::Iter<'a, Op>>;
 
 impl Ring {
@@ -61,7 +61,7 @@ impl Ring {
     }
 
     /// Replaces the retention limits, and evicts the oldest log entries that exceed them.
-    pub(super) fn limit(&mut self, limits: RingLimits) {
+    pub(super) fn set_limits(&mut self, limits: RingLimits) {
         self.limits = limits;
         self.trim();
     }
@@ -84,7 +84,7 @@ impl Ring {
 
     /// Returns the log entries after sequence number `seq`, or `None` if any of them has been
     /// evicted.
-    pub(super) fn after(&self, seq: u64) -> Option<Numbered<'_>> {
+    pub(super) fn ops_after(&self, seq: u64) -> Option<SequencedOps<'_>> {
         let seq = seq.min(self.head);
         let skipped = usize::try_from(seq.checked_sub(self.floor())?);
         let skipped = skipped.expect("the offset is within the ring");

@@ -38,13 +38,13 @@ pub struct AgentFilter {
 
 impl AgentFilter {
     /// Parses the cursor of a page.
-    pub fn cursor(text: &str) -> Option<(String, u64)> {
+    pub fn parse_cursor(text: &str) -> Option<(String, u64)> {
         let (name, instance) = text.split_once('-')?;
         let name = String::from_utf8(HEXLOWER.decode(name.as_bytes()).ok()?).ok()?;
         Some((name, u64::from_str_radix(instance, 16).ok()?))
     }
 
-    fn matches(&self, process: &Process<'_>, now: Millis) -> bool {
+    fn matches(&self, process: &AgentProcess<'_>, now: Millis) -> bool {
         let Agent { address, name, version, subject, .. } = process.agent;
         let is_version = |it: &String| {
             let is_product = |product: &str| product == it || product.split('/').any(|v| v == it);
@@ -69,10 +69,10 @@ impl AgentFilter {
 
 /// An open entry, with its agent's instance ID, owner and name, and its endpoint. The ID alone would
 /// let an agent hide in the row of another customer's agent.
-type Link<'a> = ((u64, u64, &'a str), &'a EndpointId, &'a OpenEntry);
+type AgentEntry<'a> = ((u64, u64, &'a str), &'a EndpointId, &'a OpenEntry);
 
 /// The open entries of one agent.
-struct Process<'a> {
+struct AgentProcess<'a> {
     /// The instance ID, or its substitute if another agent has used the ID for longer.
     id: u64,
     agent: &'a Agent,
@@ -80,11 +80,11 @@ struct Process<'a> {
     token: Option<TokenTimes>,
     state: AgentState,
     /// Sorted by endpoint.
-    links: &'a [Link<'a>],
+    agent_entries: &'a [AgentEntry<'a>],
 }
 
-impl<'a> Process<'a> {
-    fn of(links: &'a [Link<'a>]) -> Option<Self> {
+impl<'a> AgentProcess<'a> {
+    fn of(links: &'a [AgentEntry<'a>]) -> Option<Self> {
         let (.., newest) = links.iter().rev().max_by_key(|(.., entry)| entry.token)?;
         let has = |kind| links.iter().any(|(.., entry)| entry.kind == kind);
         let state = match (has(Kind::Unhealthy), has(Kind::Paused)) {
@@ -93,14 +93,14 @@ impl<'a> Process<'a> {
             (false, false) => AgentState::Available,
         };
         let agent = &newest.agent;
-        Some(Self { id: agent.instance, agent, token: newest.token, state, links })
+        Some(Self { id: agent.instance, agent, token: newest.token, state, agent_entries: links })
     }
 
     /// Groups sorted entries by agent, and gives the agents distinct IDs.
-    fn all(links: &'a [Link<'a>]) -> Vec<Self> {
+    fn group_entries(links: &'a [AgentEntry<'a>]) -> Vec<Self> {
         let mut all: Vec<_> = links.chunk_by(|a, b| a.0 == b.0).filter_map(Self::of).collect();
         for claimants in all.chunk_by_mut(|a, b| a.id == b.id) {
-            claimants.sort_by_key(Self::connected);
+            claimants.sort_by_key(Self::connected_at);
             for later in claimants.iter_mut().skip(1) {
                 later.id = later.agent.substitute_instance();
             }
@@ -108,16 +108,16 @@ impl<'a> Process<'a> {
         all
     }
 
-    fn connected(&self) -> Option<Millis> {
-        self.links.iter().map(|(.., entry)| entry.last).min()
+    fn connected_at(&self) -> Option<Millis> {
+        self.agent_entries.iter().map(|(.., entry)| entry.last).min()
     }
 
     fn endpoints(&self) -> impl Iterator<Item = &'a EndpointId> + use<'a> {
-        self.links.chunk_by(|a, b| a.1 == b.1).filter_map(|same| Some(same.first()?.1))
+        self.agent_entries.chunk_by(|a, b| a.1 == b.1).filter_map(|same| Some(same.first()?.1))
     }
 
     fn is_expiring(&self, now: Millis) -> bool {
-        self.token.is_some_and(|token| token.expires <= now + token.notice)
+        self.token.is_some_and(|token| token.expires <= now + token.warning_period)
     }
 
     fn key(&self) -> (&'a str, u64) {
@@ -128,10 +128,11 @@ impl<'a> Process<'a> {
 impl View<'_> {
     /// Returns up to `limit` connected agents, sorted by name.
     pub(crate) fn agents(&self, now: Instant, filter: &AgentFilter, limit: usize) -> api::Agents {
-        let (now_ms, links) = (self.at(now).unix, self.links(filter.endpoint.as_ref()));
-        let all = Process::all(&links);
+        let (now_ms, links) =
+            (self.to_unix_millis(now).unix, self.agent_entries(filter.endpoint.as_ref()));
+        let all = AgentProcess::group_entries(&links);
         let count =
-            |counts: &dyn Fn(&Process<'_>) -> bool| all.iter().filter(|it| counts(it)).count();
+            |counts: &dyn Fn(&AgentProcess<'_>) -> bool| all.iter().filter(|it| counts(it)).count();
         let mut found: Vec<_> = all.iter().filter(|it| filter.matches(it, now_ms)).collect();
         let total = found.len();
         if let Some((name, instance)) = &filter.after {
@@ -158,7 +159,7 @@ impl View<'_> {
     }
 
     /// Returns the open entries of one online endpoint or of all, sorted by agent.
-    fn links(&self, only: Option<&EndpointId>) -> Vec<Link<'_>> {
+    fn agent_entries(&self, only: Option<&EndpointId>) -> Vec<AgentEntry<'_>> {
         let one = only.filter(|id| self.tenant.includes(id)).and_then(|id| self.store.summary(id));
         let one = one.map(|(id, summary)| (id, summary, self.online.contains(id)));
         let all = only.is_none().then(|| self.summaries()).into_iter().flatten();
@@ -166,16 +167,16 @@ impl View<'_> {
         for (id, summary, _) in all.chain(one).filter(|(.., is_online)| *is_online) {
             links.extend(summary.open(&self.nodes).map(|entry| {
                 let agent = &entry.agent;
-                ((agent.instance, agent.owner(), agent.name.as_str()), id, entry)
+                ((agent.instance, agent.owner_hash(), agent.name.as_str()), id, entry)
             }));
         }
         links.sort_by_key(|(agent, ..)| *agent);
         links
     }
 
-    fn agent_row(&self, process: &Process<'_>, now: Millis) -> api::Agent {
+    fn agent_row(&self, process: &AgentProcess<'_>, now: Millis) -> api::Agent {
         let Agent { address, name, version, subject, .. } = process.agent;
-        let entries = process.links.iter().map(|(.., entry)| entry);
+        let entries = process.agent_entries.iter().map(|(.., entry)| entry);
         let nodes: SortedSet<_> = entries.filter_map(|it| self.nodes.name(it.node)).collect();
         api::Agent {
             id: format!("{:016x}", process.id),
@@ -187,7 +188,7 @@ impl View<'_> {
             token_expires_ms: process.token.map(|token| token.expires),
             token_expiring: process.is_expiring(now),
             state: process.state.name().into(),
-            connected_ms: process.connected().unwrap_or(now),
+            connected_ms: process.connected_at().unwrap_or(now),
             nodes: nodes.into_iter().map(String::from).collect(),
             endpoints: process
                 .endpoints()

@@ -1,7 +1,7 @@
 //! The history of one endpoint.
 
-use super::lifetime::{Lifetime, Period, SIMULTANEOUS};
-use super::{Item, Page, Who, Window, api};
+use super::lifetime::{Lifetime, Period, SIMULTANEOUS_CLOSE_WINDOW};
+use super::{Item, Page, Participants, Window, api};
 use super::{View, timeline};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -22,7 +22,7 @@ impl View<'_> {
     ) -> api::Endpoint<Cause> {
         let (from, now) = self.period(now, window);
         let log = self.store.get(id).unwrap_or_default();
-        let lifetime = Lifetime::of(&log, &self.nodes);
+        let lifetime = Lifetime::from_log(&log, &self.nodes);
         let mut items = Vec::new();
         for period in &lifetime.periods {
             add_period(&mut items, period, &self.nodes);
@@ -30,7 +30,7 @@ impl View<'_> {
         items.extend(repetitions(&log, &lifetime, &self.nodes));
         items.extend(refusals(&log, &self.nodes));
         items.extend(outages(&log, &self.nodes));
-        items.extend(self.suspects().concerning(id, &lifetime));
+        items.extend(self.failure_index().related_to(id, &lifetime));
         items.retain(|item| item.last_ms >= from);
         // Of items with the same time, the one that was added last comes first.
         items.reverse();
@@ -45,7 +45,7 @@ impl View<'_> {
             },
             availability: timeline::availability(&timeline),
             timeline,
-            page: Page::of(now, items, window, |item| item.at_ms),
+            page: Page::select(now, items, window, |item| item.at_ms),
         }
     }
 }
@@ -66,25 +66,31 @@ const fn names(kind: Kind) -> [(&'static str, &'static str); 2] {
 
 fn add_period(items: &mut Vec<Item>, Period { first, last, inner }: &Period<'_>, nodes: &Nodes) {
     let [start, stop] = names(first.entry.kind);
-    items.push(Item::new(first.start(), start.0, start.1, Who::of(first.entry, nodes)));
-    let who = Who::of(last.entry, nodes);
+    items.push(Item::new(
+        first.start(),
+        start.0,
+        start.1,
+        Participants::from_entry(first.entry, nodes),
+    ));
+    let who = Participants::from_entry(last.entry, nodes);
     if first.entry.kind != Kind::Tunnel {
         let end = last.end.filter(|(_, cause)| *cause == Cause::Unknown);
         return items.extend(end.map(|(at, _)| Item::new(at, stop.0, stop.1, who)));
     }
     for span in inner {
         let Some((at, cause)) = span.end else { continue };
-        let is_same = last.end.is_some_and(|end| end.1 == cause && end.0 <= at + SIMULTANEOUS);
+        let is_same =
+            last.end.is_some_and(|end| end.1 == cause && end.0 <= at + SIMULTANEOUS_CLOSE_WINDOW);
         // An agent closes the tunnels that it has replaced or no longer needs. A span of no length
         // only ends a series of repetitions.
         if cause != Cause::Shutdown && !is_same && (span.entry.count == 1 || at > span.start()) {
-            items.push(tunnel_closed(at, cause, Who::of(span.entry, nodes)));
+            items.push(tunnel_closed(at, cause, Participants::from_entry(span.entry, nodes)));
         }
     }
     items.extend(last.end.map(|(at, cause)| Item::with_cause(at, stop.0, cause, who)));
 }
 
-fn tunnel_closed(at: Millis, cause: Cause, who: Who) -> Item {
+fn tunnel_closed(at: Millis, cause: Cause, who: Participants) -> Item {
     let message = format!("{}; another tunnel kept serving", cause.message());
     Item { message, hint: None, ..Item::with_cause(at, "tunnel_closed", cause, who) }
 }
@@ -93,11 +99,11 @@ fn tunnel_closed(at: Millis, cause: Cause, who: Who) -> Item {
 fn repetitions(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
     let series = log.entries.iter().filter(|it| it.kind <= Kind::Unhealthy && it.count > 1);
     let item = |entry: &Entry| {
-        let (at, who) = (entry.first, Who::of(entry, nodes));
+        let (at, who) = (entry.first_started_at, Participants::from_entry(entry, nodes));
         let is_steady = |period: &Period<'_>| {
-            period.first.entry.agent.process() == entry.agent.process()
-                && period.first.start() <= entry.first
-                && period.last.until() >= entry.last
+            period.first.entry.agent.process_key() == entry.agent.process_key()
+                && period.first.start() <= entry.first_started_at
+                && period.last.end_or_max() >= entry.last_started_at
         };
         let [start, stop] = names(entry.kind);
         let item = match entry.cause.filter(|_| entry.kind == Kind::Tunnel) {
@@ -108,7 +114,7 @@ fn repetitions(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
             Some(cause) => Item::with_cause(at, stop.0, cause, who),
             None => Item::new(at, start.0, start.1, who),
         };
-        Item { last_ms: entry.last, count: entry.count - 1, ..item }
+        Item { last_ms: entry.last_started_at, count: entry.count - 1, ..item }
     };
     without_duplicates(series.map(item).collect())
 }
@@ -116,22 +122,23 @@ fn repetitions(log: &Log, lifetime: &Lifetime<'_>, nodes: &Nodes) -> Vec<Item> {
 /// Returns the refusals. Those of one subject and cause are one item until the subject connects.
 pub(super) fn refusals(log: &Log, nodes: &Nodes) -> Vec<Item> {
     let mut entries: Vec<_> = log.entries.iter().filter(|it| it.kind == Kind::Refused).collect();
-    entries.sort_by_key(|entry| (&entry.agent.subject, entry.cause, entry.first));
+    entries.sort_by_key(|entry| (&entry.agent.subject, entry.cause, entry.first_started_at));
     let mut items: Vec<Item> = Vec::new();
     for entry in entries {
-        let (cause, who) = (entry.cause.unwrap_or(Cause::Unknown), Who::of(entry, nodes));
-        let item = Item::with_cause(entry.first, "refused", cause, who);
-        let item = Item { last_ms: entry.last, count: entry.count, ..item };
+        let (cause, who) =
+            (entry.cause.unwrap_or(Cause::Unknown), Participants::from_entry(entry, nodes));
+        let item = Item::with_cause(entry.first_started_at, "refused", cause, who);
+        let item = Item { last_ms: entry.last_started_at, count: entry.count, ..item };
         let continues = |before: &&mut Item| {
             let connects = |other: &Entry| {
                 (other.kind, &other.agent.subject) == (Kind::Tunnel, &entry.agent.subject)
-                    && (before.last_ms..entry.first).contains(&other.last)
+                    && (before.last_ms..entry.first_started_at).contains(&other.last_started_at)
             };
             (before.reason, &before.who.subject) == (item.reason, &item.who.subject)
                 && !log.entries.iter().any(connects)
         };
         match items.last_mut().filter(continues) {
-            Some(before) => before.absorb(item),
+            Some(before) => before.merge(item),
             None => items.push(item),
         }
     }
@@ -141,11 +148,14 @@ pub(super) fn refusals(log: &Log, nodes: &Nodes) -> Vec<Item> {
 /// Returns the agents' own accounts of their outages.
 fn outages(log: &Log, nodes: &Nodes) -> Vec<Item> {
     let item = |entry: &Entry| {
-        let end = entry.end.unwrap_or(entry.last);
+        let end = entry.end.unwrap_or(entry.last_started_at);
         let mut message = match entry.count {
-            1 => format!("the agent reports {} offline", duration(end - entry.first)),
+            1 => format!("the agent reports {} offline", duration(end - entry.first_started_at)),
             count => {
-                format!("the agent reports {count} outages in {}", duration(end - entry.first))
+                format!(
+                    "the agent reports {count} outages in {}",
+                    duration(end - entry.first_started_at)
+                )
             }
         };
         for (index, (cause, count)) in entry.errors.iter().enumerate() {
@@ -154,7 +164,7 @@ fn outages(log: &Log, nodes: &Nodes) -> Vec<Item> {
                 _ = write!(message, " ({count} times)");
             }
         }
-        let item = Item::new(end, "reported", &message, Who::of(entry, nodes));
+        let item = Item::new(end, "reported", &message, Participants::from_entry(entry, nodes));
         let reason = entry.errors.last().map(|(cause, _)| *cause);
         Item { reason, count: entry.count, source: "agent".into(), ..item }
     };

@@ -18,11 +18,11 @@ pub(in crate::cluster::history) struct Span<'a> {
 
 impl Span<'_> {
     pub(super) const fn start(&self) -> Millis {
-        self.entry.last
+        self.entry.last_started_at
     }
 
     /// Returns the end, or the latest possible time if the span lasts.
-    pub(super) fn until(&self) -> Millis {
+    pub(super) fn end_or_max(&self) -> Millis {
         self.end.map_or(Millis::MAX, |(end, _)| end)
     }
 }
@@ -44,25 +44,25 @@ pub(in crate::cluster::history) struct Lifetime<'a> {
 }
 
 impl<'a> Lifetime<'a> {
-    pub(in crate::cluster::history) fn of(log: &'a Log, nodes: &Nodes) -> Self {
+    pub(in crate::cluster::history) fn from_log(log: &'a Log, nodes: &Nodes) -> Self {
         let lasting = log.entries.iter().filter(|entry| entry.kind <= Kind::Unhealthy);
         let span = |entry| {
             let end = nodes.end_of(entry).map(|(at, cause)| (at, cause.unwrap_or(Cause::Unknown)));
             Span { entry, end }
         };
         let mut spans: Vec<Span<'a>> = lasting.map(span).collect();
-        let group = |span: &Span<'_>| (span.entry.kind, span.entry.agent.process());
-        spans.sort_by_key(|span| (group(span), span.start(), span.until()));
+        let group = |span: &Span<'_>| (span.entry.kind, span.entry.agent.process_key());
+        spans.sort_by_key(|span| (group(span), span.start(), span.end_or_max()));
         if spans.iter().any(|span| matches!(span.end, Some((_, Cause::AgentKilled)))) {
-            acquit_survivors(&mut spans);
+            correct_abrupt_close_causes(&mut spans);
         }
         let mut periods: Vec<Period<'a>> = Vec::new();
         for mut span in spans {
             let continues = |period: &&mut Period<'_>| {
-                group(&period.last) == group(&span) && span.start() <= period.last.until()
+                group(&period.last) == group(&span) && span.start() <= period.last.end_or_max()
             };
             if let Some(period) = periods.last_mut().filter(continues) {
-                if span.until() >= period.last.until() {
+                if span.end_or_max() >= period.last.end_or_max() {
                     core::mem::swap(&mut span, &mut period.last);
                 }
                 period.inner.push(span);
@@ -73,9 +73,9 @@ impl<'a> Lifetime<'a> {
         // An agent with a health check is unhealthy until its first check has passed.
         let starts: Vec<_> = of_kind(&periods, Kind::Tunnel).map(|it| it.first).collect();
         periods.retain(|Period { first, last, .. }| {
-            let is_short = last.until() < first.start() + FIRST_CHECK;
+            let is_short = last.end_or_max() < first.start() + FIRST_CHECK;
             let is_start = |tunnel: &Span<'_>| {
-                tunnel.entry.agent.process() == first.entry.agent.process()
+                tunnel.entry.agent.process_key() == first.entry.agent.process_key()
                     && tunnel.start().abs_diff(first.start()) < FIRST_CHECK
             };
             !(first.entry.kind == Kind::Unhealthy && is_short && starts.iter().any(is_start))
@@ -94,12 +94,12 @@ impl<'a> Lifetime<'a> {
 
     /// Returns whether any tunnel was open at `time`.
     pub(in crate::cluster::history) fn was_connected_at(&self, time: Millis) -> bool {
-        self.tunnels().any(|period| period.first.start() < time && time < period.last.until())
+        self.tunnels().any(|period| period.first.start() < time && time < period.last.end_or_max())
     }
 
     /// Returns the tunnel that closed last, or one that is open.
     pub(in crate::cluster::history) fn last_tunnel(&self) -> Option<Span<'a>> {
-        self.tunnels().map(|period| period.last).max_by_key(|it| (it.until(), it.entry.key()))
+        self.tunnels().map(|period| period.last).max_by_key(|it| (it.end_or_max(), it.entry.key()))
     }
 
     /// Returns when the first agent connected after `time`.
@@ -114,21 +114,22 @@ fn of_kind<'a, 'b>(periods: &'b [Period<'a>], kind: Kind) -> impl Iterator<Item 
 
 /// Corrects the cause of each connection that closed abruptly although its agent kept running. The
 /// node that saw it close could not tell that from the death of the agent.
-fn acquit_survivors(spans: &mut [Span<'_>]) {
+fn correct_abrupt_close_causes(spans: &mut [Span<'_>]) {
     let mut latest: SortedMap<_, (Millis, Millis)> = SortedMap::new();
     for span in spans.iter().filter(|span| span.entry.kind == Kind::Tunnel) {
-        let (start, until) = latest.entry(span.entry.agent.process()).or_default();
-        (*start, *until) = (span.start().max(*start), span.until().max(*until));
+        let (start, until) = latest.entry(span.entry.agent.process_key()).or_default();
+        (*start, *until) = (span.start().max(*start), span.end_or_max().max(*until));
     }
     for Span { entry, end } in spans {
         if let Some((at, cause @ Cause::AgentKilled)) = end
-            && let Some((start, until)) = latest.get(&entry.agent.process())
+            && let Some((start, until)) = latest.get(&entry.agent.process_key())
         {
             // Without an instance ID, a later tunnel may belong to a restarted agent.
             let survived = if entry.agent.has_own_instance() {
-                *start > (*at).max(entry.last) || *until > *at + SIMULTANEOUS
+                *start > (*at).max(entry.last_started_at)
+                    || *until > *at + SIMULTANEOUS_CLOSE_WINDOW
             } else {
-                *start < *at && *until > *at + SIMULTANEOUS
+                *start < *at && *until > *at + SIMULTANEOUS_CLOSE_WINDOW
             };
             if survived {
                 *cause = Cause::ConnectionReset;
@@ -138,6 +139,6 @@ fn acquit_survivors(spans: &mut [Span<'_>]) {
 }
 
 /// Tunnels that close within this time close for the same reason. Their heartbeats are not aligned.
-pub(super) const SIMULTANEOUS: Millis = 30_000;
+pub(super) const SIMULTANEOUS_CLOSE_WINDOW: Millis = 30_000;
 /// The time after connecting within which a first health check normally passes.
 const FIRST_CHECK: Millis = 3_000;

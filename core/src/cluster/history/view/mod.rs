@@ -3,7 +3,7 @@
 mod agents;
 mod endpoint;
 mod lifetime;
-mod losses;
+mod lost_endpoints;
 mod offline;
 mod payload;
 mod timeline;
@@ -11,7 +11,7 @@ mod unattributed;
 
 pub use agents::AgentFilter;
 pub(super) use lifetime::Lifetime;
-pub(crate) use losses::Loss;
+pub(crate) use lost_endpoints::LostEndpoint;
 pub use offline::OfflineFilter;
 pub(super) use payload::{webhook_body, webhook_text_body};
 
@@ -21,7 +21,7 @@ use super::summary::Summary;
 use super::{Cause, History, Millis, millis};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
-use crate::cluster::api::history::{self as api, Page, Who};
+use crate::cluster::api::history::{self as api, Page, Participants};
 use crate::routing::{EndpointId, TenantFilter};
 use core::cmp::Reverse;
 use core::ops::{Bound, Deref};
@@ -65,7 +65,12 @@ impl FromStr for Cursor {
 
 impl<T> Page<T> {
     /// Sorts `items` by `time`, keeping the order of equal ones, and selects one page.
-    fn of(now_ms: Millis, mut items: Vec<T>, window: Window, time: impl Fn(&T) -> Millis) -> Self {
+    fn select(
+        now_ms: Millis,
+        mut items: Vec<T>,
+        window: Window,
+        time: impl Fn(&T) -> Millis,
+    ) -> Self {
         items.sort_by_key(|item| Reverse(time(item)));
         let first_at = |at: Millis| items.partition_point(|item| time(item) > at);
         let total = items.len();
@@ -88,7 +93,7 @@ type Item = api::Item<Cause>;
 
 impl Item {
     /// Creates an item that a node has observed once.
-    fn new(at_ms: Millis, event: &'static str, message: &str, who: Who) -> Self {
+    fn new(at_ms: Millis, event: &'static str, message: &str, who: Participants) -> Self {
         let (event, message, source) = (event.into(), message.into(), "node".into());
         Self {
             at_ms,
@@ -103,13 +108,13 @@ impl Item {
         }
     }
 
-    fn with_cause(at_ms: Millis, event: &'static str, cause: Cause, who: Who) -> Self {
+    fn with_cause(at_ms: Millis, event: &'static str, cause: Cause, who: Participants) -> Self {
         let item = Self::new(at_ms, event, cause.message(), who);
         Self { reason: Some(cause), hint: cause.hint().map(Into::into), ..item }
     }
 
     /// Adds other occurrences of the same event. The latest one provides the details.
-    fn absorb(&mut self, other: Self) {
+    fn merge(&mut self, other: Self) {
         let (at_ms, count) = (self.at_ms.min(other.at_ms), self.count.saturating_add(other.count));
         if other.last_ms > self.last_ms {
             *self = other;
@@ -118,8 +123,8 @@ impl Item {
     }
 }
 
-impl Who {
-    fn of(entry: &Entry, nodes: &Nodes) -> Self {
+impl Participants {
+    fn from_entry(entry: &Entry, nodes: &Nodes) -> Self {
         let Agent { address, name, version, subject, .. } = &*entry.agent;
         Self {
             node: nodes.name(entry.node).map(String::from),
@@ -152,12 +157,16 @@ impl History {
         now: Instant,
         filter: &OfflineFilter,
         window: Window,
-    ) -> Page<Option<api::Offline<Cause>>> {
+    ) -> Page<Option<api::OfflineEndpoint<Cause>>> {
         self.view(TenantFilter::ALL).offline(now, filter, window)
     }
 
     /// Returns the failed connections that belong to no endpoint, and the nodes that have stopped.
-    pub fn unattributed(&self, now: Instant, window: Window) -> Page<api::Unattributed<Cause>> {
+    pub fn unattributed(
+        &self,
+        now: Instant,
+        window: Window,
+    ) -> Page<api::UnattributedEvent<Cause>> {
         self.view(TenantFilter::ALL).unattributed(now, window)
     }
 }
@@ -183,9 +192,9 @@ impl View<'_> {
 
     /// Returns the start and the end of the period that a query at `now` covers.
     fn period(&self, now: Instant, window: Window) -> (Millis, Millis) {
-        let now = self.at(now);
+        let now = self.to_unix_millis(now);
         let start = window.since.map_or(0, |since| now.unix.saturating_sub(millis(since)));
-        (start.max(self.store.oldest(now)), now.unix)
+        (start.max(self.store.retention_cutoff(now)), now.unix)
     }
 }
 

@@ -2,8 +2,8 @@
 
 use super::endpoint::refusals;
 use super::lifetime::Lifetime;
-use super::unattributed::Suspects;
-use super::{Page, View, Who, Window, api, contains};
+use super::unattributed::FailureIndex;
+use super::{Page, Participants, View, Window, api, contains};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::{Cause, Millis};
@@ -18,7 +18,7 @@ pub struct OfflineFilter {
     pub reason: Option<Cause>,
 }
 
-type Row = api::Offline<Cause>;
+type Row = api::OfflineEndpoint<Cause>;
 
 impl View<'_> {
     /// Returns the offline endpoints, starting with the one that went offline last.
@@ -28,7 +28,7 @@ impl View<'_> {
         filter: &OfflineFilter,
         window: Window,
     ) -> Page<Option<Row>> {
-        let ((from, now), suspects) = (self.period(now, window), self.suspects());
+        let ((from, now), suspects) = (self.period(now, window), self.failure_index());
         let is_wanted = |row: &Row| {
             let refusal = row.last_refusal.as_ref();
             let has_reason = |it| row.reason == it || refusal.is_some_and(|r| r.reason == Some(it));
@@ -43,8 +43,8 @@ impl View<'_> {
             let since = summary.offline_since(&self.nodes, now)?;
             let may_be_recent = || {
                 since >= from
-                    || summary.refused.is_some_and(|(_, latest)| latest >= from)
-                    || suspects.may_concern(id, summary)
+                    || summary.refusal_times.is_some_and(|(_, latest)| latest >= from)
+                    || suspects.may_relate_to(id, summary)
             };
             let is_found = (since >= from && filter.reason.is_none())
                 || (may_be_recent()
@@ -52,22 +52,23 @@ impl View<'_> {
             is_found.then_some((since, id))
         });
         // Only the rows of one page are kept in memory.
-        let page = Page::of(now, found.collect(), window, |(since, _)| *since);
+        let page = Page::select(now, found.collect(), window, |(since, _)| *since);
         page.map(|(_, id)| self.offline_row(now, id, &suspects))
     }
 
-    fn offline_row(&self, now: Millis, id: &EndpointId, suspects: &Suspects) -> Option<Row> {
+    fn offline_row(&self, now: Millis, id: &EndpointId, suspects: &FailureIndex) -> Option<Row> {
         let log = self.store.get(id)?;
-        let (lifetime, refusals) = (Lifetime::of(&log, &self.nodes), refusals(&log, &self.nodes));
+        let (lifetime, refusals) =
+            (Lifetime::from_log(&log, &self.nodes), refusals(&log, &self.nodes));
         let (since_ms, reason, who) = if let Some(last) = lifetime.last_tunnel() {
             // The routes change before the record does.
             let (since, cause) = last.end.unwrap_or((now, Cause::Unknown));
-            (since, cause, Who::of(last.entry, &self.nodes))
+            (since, cause, Participants::from_entry(last.entry, &self.nodes))
         } else {
             let first = refusals.iter().min_by_key(|item| item.at_ms)?;
             (first.at_ms, first.reason.unwrap_or(Cause::Unknown), first.who.clone())
         };
-        let later = refusals.into_iter().chain(suspects.concerning(id, &lifetime));
+        let later = refusals.into_iter().chain(suspects.related_to(id, &lifetime));
         let later = later.filter(|item| item.last_ms >= since_ms);
         Some(Row {
             endpoint: id.as_str().into(),

@@ -7,7 +7,7 @@ use crate::cluster::history::entry::Kind;
 use crate::cluster::history::log::Log;
 use crate::cluster::history::{Cause, Millis};
 
-type Segment = crate::cluster::api::history::Segment<Cause>;
+type Segment = crate::cluster::api::history::TimelineSegment<Cause>;
 
 /// Returns the segments from the first known moment at or after `from` until `now`.
 pub(super) fn segments(
@@ -32,7 +32,10 @@ pub(super) fn segments(
     for entry in log.entries.iter().filter(|entry| entry.kind != Kind::Outage) {
         if entry.count > 1 || entry.kind == Kind::Refused {
             let state = state_of(entry.kind, State::Flapping);
-            edges.extend([(entry.first, state, 1, entry.cause), (entry.last, state, -1, None)]);
+            edges.extend([
+                (entry.first_started_at, state, 1, entry.cause),
+                (entry.last_started_at, state, -1, None),
+            ]);
         }
     }
     edges.sort_by_key(|(time, ..)| *time);

@@ -1,20 +1,20 @@
 //! The events that belong to no endpoint, and the endpoints that they may concern.
 
 use super::lifetime::{Lifetime, Period};
-use super::{Item, Page, View, Who, Window, api, non_empty};
+use super::{Item, Page, Participants, View, Window, api, non_empty};
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
 use crate::cluster::history::Cause;
 use crate::cluster::history::cause::alert_name;
-use crate::cluster::history::strangers::{RETENTION, Series, Stranger};
 use crate::cluster::history::summary::Summary;
+use crate::cluster::history::unattributed::{RETENTION, Series, UnattributedFailure};
 use crate::routing::EndpointId;
 use alloc::collections::{BTreeMap, BTreeSet, btree_map};
 
-type Row = api::Unattributed<Cause>;
+type Row = api::UnattributedEvent<Cause>;
 
 impl Row {
-    fn new(item: Item, stranger: Option<&Stranger>) -> Self {
+    fn new(item: Item, stranger: Option<&UnattributedFailure>) -> Self {
         let alert = stranger.map(|it| it.alert).filter(|alert| *alert != 0);
         let claimed = stranger.and_then(|it| it.endpoint.as_ref()).map(|id| id.as_str().into());
         Self {
@@ -30,21 +30,21 @@ impl Row {
 
 /// The failures of all nodes that belong to no endpoint, indexed by what links them to one.
 #[derive(Default)]
-pub(super) struct Suspects {
+pub(super) struct FailureIndex {
     by_endpoint: BTreeMap<EndpointId, Vec<Item>>,
     by_address: BTreeMap<IpAddr, Vec<Item>>,
 }
 
-impl Suspects {
-    /// Returns whether [`Self::concerning`] can return anything for the endpoint.
-    pub(super) fn may_concern(&self, id: &EndpointId, summary: &Summary) -> bool {
+impl FailureIndex {
+    /// Returns whether [`Self::related_to`] can return anything for the endpoint.
+    pub(super) fn may_relate_to(&self, id: &EndpointId, summary: &Summary) -> bool {
         self.by_endpoint.contains_key(id)
             || summary.addresses.iter().any(|address| self.by_address.contains_key(address))
     }
 
     /// Returns the failures that name the endpoint, and the failed handshakes from an address that
     /// one of its agents had left. Anybody can cause these, so all with one reason are one item.
-    pub(super) fn concerning(&self, id: &EndpointId, lifetime: &Lifetime<'_>) -> Vec<Item> {
+    pub(super) fn related_to(&self, id: &EndpointId, lifetime: &Lifetime<'_>) -> Vec<Item> {
         let mut items = self.by_endpoint.get(id).cloned().unwrap_or_default();
         let address = |period: &Period<'_>| period.last.entry.agent.address;
         let addresses: BTreeSet<_> = lifetime.tunnels().map(address).collect();
@@ -52,7 +52,10 @@ impl Suspects {
             let had_left = |item: &&Item| {
                 let own = lifetime.tunnels().filter(|period| address(period) == *at);
                 let earlier = own.filter(|period| period.first.start() <= item.last_ms);
-                earlier.map(|period| period.last.until()).max().is_some_and(|it| it <= item.last_ms)
+                earlier
+                    .map(|period| period.last.end_or_max())
+                    .max()
+                    .is_some_and(|it| it <= item.last_ms)
             };
             items.extend(failures.iter().filter(had_left).cloned());
         }
@@ -60,7 +63,7 @@ impl Suspects {
         items.dedup_by(|item, kept| {
             let is_same = item.reason == kept.reason;
             if is_same {
-                kept.absorb(item.clone());
+                kept.merge(item.clone());
             }
             is_same
         });
@@ -75,11 +78,12 @@ impl View<'_> {
         let failures = self.failures().into_iter().map(|(it, item)| Row::new(item, Some(it)));
         let stops =
             self.nodes.stopped().filter(|_| self.tenant.is_all()).map(|(instance, cause)| {
-                let who = Who { node: Some(instance.name.clone()), ..Who::default() };
-                Row::new(Item::with_cause(instance.seen, "node_stopped", cause, who), None)
+                let who =
+                    Participants { node: Some(instance.name.clone()), ..Participants::default() };
+                Row::new(Item::with_cause(instance.last_seen, "node_stopped", cause, who), None)
             });
         let rows = failures.chain(stops).filter(|row| row.item.last_ms >= from).collect();
-        let mut page = Page::of(now, rows, window, |row| row.item.last_ms);
+        let mut page = Page::select(now, rows, window, |row| row.item.last_ms);
         let unnamed = |row: &Row| row.item.who.address.filter(|_| row.endpoints.is_empty());
         let seen = self.endpoints_at(page.items.iter().filter_map(unnamed));
         for row in &mut page.items {
@@ -94,8 +98,8 @@ impl View<'_> {
         page
     }
 
-    pub(super) fn suspects(&self) -> Suspects {
-        let mut suspects = Suspects::default();
+    pub(super) fn failure_index(&self) -> FailureIndex {
+        let mut suspects = FailureIndex::default();
         for (stranger, item) in self.failures() {
             let item = Item { source: "unverified".into(), ..item };
             match &stranger.endpoint {
@@ -107,28 +111,28 @@ impl View<'_> {
     }
 
     /// Returns each failure once, with its repetitions on all nodes.
-    fn failures(&self) -> BTreeMap<&Stranger, Item> {
+    fn failures(&self) -> BTreeMap<&UnattributedFailure, Item> {
         let (now, mut items) = (self.now().unix, BTreeMap::<_, Item>::new());
         let own = self.tenant.name.into_iter().flat_map(|_| self.summaries());
         let addresses: BTreeSet<_> = own.flat_map(|(_, it, _)| &it.addresses).copied().collect();
         let is_listed = |series: &&Series| {
-            now < series.last + RETENTION
+            now < series.last_seen + RETENTION
                 && !self.store.deletions.covers(series)
-                && self.includes(&series.stranger, &addresses)
+                && self.includes(&series.failure, &addresses)
         };
-        for (node, strangers) in &self.strangers {
+        for (node, strangers) in &self.unattributed {
             for series in strangers.0.iter().filter(is_listed) {
-                let Stranger { address, cause, subject, .. } = &series.stranger;
+                let UnattributedFailure { address, cause, subject, .. } = &series.failure;
                 let node = self.nodes.name(*node).map(String::from);
                 let (address, subject) = (Some(*address), non_empty(subject));
-                let who = Who { node, address, subject, ..Who::default() };
-                let mut item = Item::with_cause(series.first, "refused", *cause, who);
-                (item.last_ms, item.count) = (series.last, series.count);
-                if series.stranger.on_proxy_port && *cause == Cause::CertificateRejected {
+                let who = Participants { node, address, subject, ..Participants::default() };
+                let mut item = Item::with_cause(series.first_seen, "refused", *cause, who);
+                (item.last_ms, item.count) = (series.last_seen, series.count);
+                if series.failure.on_proxy_port && *cause == Cause::CertificateRejected {
                     item.message = "an agent or a client rejected the node's certificate".into();
                 }
-                match items.entry(&series.stranger) {
-                    btree_map::Entry::Occupied(known) => known.into_mut().absorb(item),
+                match items.entry(&series.failure) {
+                    btree_map::Entry::Occupied(known) => known.into_mut().merge(item),
                     btree_map::Entry::Vacant(new) => _ = new.insert(item),
                 }
             }
@@ -138,8 +142,8 @@ impl View<'_> {
 
     /// Returns whether a failure is part of the view. Anybody can ask for a tenant's endpoint, so
     /// the failure must also have the tenant's subject, or one of the `addresses` of its agents.
-    fn includes(&self, stranger: &Stranger, addresses: &BTreeSet<IpAddr>) -> bool {
-        let Stranger { address, endpoint, subject, .. } = stranger;
+    fn includes(&self, stranger: &UnattributedFailure, addresses: &BTreeSet<IpAddr>) -> bool {
+        let UnattributedFailure { address, endpoint, subject, .. } = stranger;
         let is_own =
             |name: &str| subject == name || subject.is_empty() && addresses.contains(address);
         self.tenant.name.is_none_or(is_own) && endpoint.iter().all(|id| self.tenant.includes(id))

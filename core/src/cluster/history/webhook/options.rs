@@ -26,13 +26,14 @@ impl WebhookOptions {
     /// Returns the reason to report for an outage. A later refusal replaces an ignored reason, so
     /// that ignoring shutdowns does not hide an agent that cannot reconnect after a restart.
     pub(super) fn reason(&self, log: &Log, since: Millis, cause: Cause) -> Cause {
-        let refusals = log.entries.iter().filter(|it| it.kind == Kind::Refused && it.last >= since);
-        let latest = refusals.max_by_key(|it| it.last).and_then(|it| it.cause);
+        let refusals =
+            log.entries.iter().filter(|it| it.kind == Kind::Refused && it.last_started_at >= since);
+        let latest = refusals.max_by_key(|it| it.last_started_at).and_then(|it| it.cause);
         latest.filter(|_| self.ignored_reasons.contains(&cause)).unwrap_or(cause)
     }
 
     /// Returns whether an outage passes the filters.
-    pub(super) fn reports(&self, endpoint: &EndpointId, cause: Cause) -> bool {
+    pub(super) fn should_report(&self, endpoint: &EndpointId, cause: Cause) -> bool {
         let is_in = |patterns: &[EndpointPattern]| patterns.iter().any(|it| it.fits(endpoint));
         (self.endpoints.is_empty() || is_in(&self.endpoints))
             && !is_in(&self.ignored_endpoints)

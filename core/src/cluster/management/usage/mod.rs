@@ -45,7 +45,11 @@ pub(crate) fn oldest_month(unix_time: UnixTime) -> String {
 }
 
 /// Erases the usage of a deleted tenant, after a change to the record of a tenant or of its usage.
-pub(crate) fn erase_void(changed: &Record, registry: &Registry, records: &mut records::Machine) {
+pub(crate) fn erase_deleted_tenant(
+    changed: &Record,
+    registry: &Registry,
+    records: &mut records::Machine,
+) {
     let is_void = |record: &&Record| {
         let mut parts = record.key_text().split('/');
         let current = epoch(registry, parts.next().unwrap_or_default());

@@ -55,7 +55,7 @@ impl LegacyEntries {
     ) -> bool {
         let entry = revocation.entry();
         let has_capacity = gossip.directory(instance).is_none_or(|directory| {
-            let held = directory.reserved().filter_map(Revocation::read);
+            let held = directory.reserved_names().filter_map(Revocation::read);
             directory.len() < ENTRIES_MAX
                 || directory.get(&entry) > 0
                 || held.filter(|one| u64::from(one.until) > now).count() < ENTRIES_MAX

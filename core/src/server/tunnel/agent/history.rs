@@ -33,7 +33,7 @@ impl AgentConnection {
 
     pub(super) fn report_closed(&mut self, reason: Reason) {
         let Some(registration) = &self.registration else { return };
-        let mut cause = registration.cause.unwrap_or_else(|| Cause::of_tunnel(reason));
+        let mut cause = registration.cause.unwrap_or_else(|| Cause::from_tunnel_close(reason));
         if cause == Cause::Shutdown && self.admission.is_draining() {
             cause = Cause::NodeDrained;
         }

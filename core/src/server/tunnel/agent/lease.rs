@@ -53,7 +53,7 @@ impl AgentConnection {
                     .as_deref()
                     .is_some_and(|(_, lease)| may_follow(lease, &access))
             {
-                let change = TunnelChange::Renewed(access.name().into(), access.validity());
+                let change = TunnelChange::TokenRenewed(access.name().into(), access.validity());
                 registration.lease = Some(Box::new((*token, Lease::new(now, access))));
                 self.report(change);
             }

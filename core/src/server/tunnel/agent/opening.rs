@@ -69,7 +69,7 @@ impl AgentConnection {
             return self.postpone(now, &admitted, (Reason::Overloaded, Cause::Overloaded), reply);
         }
         let is_suspended = admitted.token.as_ref().is_some_and(|(_, it)| it.is_suspended());
-        if is_suspended || registry.suspends(&admitted.key.id) {
+        if is_suspended || registry.is_endpoint_suspended(&admitted.key.id) {
             let why = (Reason::Forbidden, Cause::TenantSuspended);
             return self.postpone(now, &admitted, why, suspension());
         }

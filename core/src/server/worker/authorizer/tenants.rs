@@ -108,11 +108,13 @@ impl Authorizer {
         let withdrawal = match holder {
             Some(Err(_)) => Withdrawal::CredentialDeleted,
             Some(Ok(holder)) if !holder.grant.covers(endpoint) => Withdrawal::TokenOutdated,
-            Some(Ok(holder)) if registry.withholds(&holder, endpoint) => Withdrawal::NameTaken,
+            Some(Ok(holder)) if registry.denies_plain_name_access(&holder, endpoint) => {
+                Withdrawal::NameTaken
+            }
             Some(Ok(holder)) if registry.suspends_plain_names(&holder) => {
                 Withdrawal::TenantSuspended
             }
-            _ if registry.suspends(endpoint) => Withdrawal::TenantSuspended,
+            _ if registry.is_endpoint_suspended(endpoint) => Withdrawal::TenantSuspended,
             Some(Ok(_)) | None => return,
         };
         cx.with_agent(conn, |agent, now| agent.withdraw(now, withdrawal));
@@ -138,7 +140,7 @@ impl Authorizer {
     /// Revokes the signed tokens that predate a tenant's deletion, but claim a later issue time.
     /// They would otherwise become valid again at that time.
     fn revoke_postdated(&self, cx: &mut Context<'_>, name: &str) {
-        let deleted = cx.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted);
+        let deleted = cx.snapshot.registry.tenants.get(name).map_or(0, |tenant| tenant.deleted_at);
         let seconds = |time: u64| u32::try_from(time).unwrap_or(u32::MAX);
         let signed = self.postdated.at(deleted).filter(|it| it.tenant().is_none());
         for Principal { grant, .. } in signed {
@@ -179,7 +181,7 @@ fn keeps_access(before: &Registry, after: &Registry, key: &str) -> bool {
 /// Returns why a tenant has lost access between two registries, if it has.
 fn removal(before: &Registry, after: &Registry, name: &str) -> Option<Withdrawal> {
     let (old, new) = (before.tenants.get(name), after.tenants.get(name)?);
-    if (new.epoch, new.deleted) > old.map_or((0, 0), |old| (old.epoch, old.deleted)) {
+    if (new.epoch, new.deleted_at) > old.map_or((0, 0), |old| (old.epoch, old.deleted_at)) {
         Some(Withdrawal::TenantDeleted)
     } else {
         new.suspended.then_some(Withdrawal::TenantSuspended)

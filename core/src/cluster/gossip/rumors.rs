@@ -15,31 +15,31 @@ type Key = (InstanceId, Option<InstanceId>);
 /// Membership updates (rumors) waiting to be gossiped. The queue holds one update per node. A
 /// suspected node has one update for each node that suspects it.
 #[derive(Default, Debug)]
-pub(super) struct Rumours {
-    pub(super) all: SortedMap<Key, Rumour>,
+pub(super) struct Rumors {
+    pub(super) all: SortedMap<Key, Rumor>,
     /// The send order: fewest transmissions first, then newest first.
     order: SortedSet<(u64, u64, Key)>,
     serial: u64,
 }
 
 #[derive(Debug)]
-pub(super) struct Rumour {
+pub(super) struct Rumor {
     bytes: Vec<u8>,
-    sent: u64,
+    transmissions: u64,
     /// Decreases with each new rumor, so that the newest rumor sorts first.
     serial: u64,
     /// When the rumor expires, if it has a time limit.
-    until: Option<Instant>,
+    expires_at: Option<Instant>,
 }
 
-impl Rumours {
+impl Rumors {
     pub(super) fn is_empty(&self) -> bool {
         self.all.is_empty()
     }
 
     /// Queues an update about a node. A full record (`Member`) replaces all queued updates about
     /// that node. Suspicions (`StateUpdate`) that different nodes raised are all kept.
-    pub(super) fn put(&mut self, now: Instant, about: InstanceId, message: &Message) {
+    pub(super) fn enqueue(&mut self, now: Instant, about: InstanceId, message: &Message) {
         let accuser = if let Message::Standing(update) = message { Some(update.by) } else { None };
         let dead = matches!(message, Message::Member(update) if update.state == State::Dead);
         let key = (about, accuser);
@@ -54,10 +54,10 @@ impl Rumours {
         message.put(&mut bytes);
         self.serial += 1;
         let serial = u64::MAX - self.serial;
-        let until = dead.then(|| now + DEATH_RUMOR_TTL);
+        let expires_at = dead.then(|| now + DEATH_RUMOR_TTL);
         self.order.insert((0, serial, key));
-        self.all.insert(key, Rumour { bytes: bytes.to_vec(), sent: 0, serial, until });
-        if self.all.len() > RUMOURS_MAX
+        self.all.insert(key, Rumor { bytes: bytes.to_vec(), transmissions: 0, serial, expires_at });
+        if self.all.len() > RUMORS_MAX
             && let Some((_, _, most_sent)) = self.order.last().copied()
         {
             self.remove(most_sent);
@@ -74,7 +74,7 @@ impl Rumours {
 
     fn remove(&mut self, key: Key) {
         if let Some(rumour) = self.all.remove(&key) {
-            self.order.remove(&(rumour.sent, rumour.serial, key));
+            self.order.remove(&(rumour.transmissions, rumour.serial, key));
         }
     }
 
@@ -93,7 +93,7 @@ impl Rumours {
         let mut misses = 0;
         for (_, _, key) in &self.order {
             let Some(rumour) = self.all.get(key) else { continue };
-            if rumour.until.is_some_and(|until| until <= now) {
+            if rumour.expires_at.is_some_and(|until| until <= now) {
                 stale.push(*key);
             } else if out.len() + rumour.bytes.len() <= end {
                 out.extend_from_slice(&rumour.bytes);
@@ -110,10 +110,10 @@ impl Rumours {
         }
         for key in sent_keys {
             let Some(rumour) = self.all.get_mut(&key) else { continue };
-            self.order.remove(&(rumour.sent, rumour.serial, key));
-            rumour.sent += 1;
-            if rumour.sent < times {
-                self.order.insert((rumour.sent, rumour.serial, key));
+            self.order.remove(&(rumour.transmissions, rumour.serial, key));
+            rumour.transmissions += 1;
+            if rumour.transmissions < times {
+                self.order.insert((rumour.transmissions, rumour.serial, key));
             } else {
                 self.all.remove(&key);
             }
@@ -125,7 +125,7 @@ impl Rumours {
 /// still lack the update, and they would apply it to a node that may have recovered since.
 const DEATH_RUMOR_TTL: Duration = Duration::from_secs(5);
 /// The maximum number of queued rumors.
-pub(super) const RUMOURS_MAX: usize = 16_384;
+pub(super) const RUMORS_MAX: usize = 16_384;
 /// While filling a datagram, stop after this many queued updates did not fit into the remaining
 /// space. This avoids scanning the whole queue for each datagram.
 const MISSES_MAX: u32 = 8;

@@ -2,7 +2,7 @@
 
 use super::directory::Op;
 use super::dispatch::PacketBuilder;
-use super::machine::{Key, Machine};
+use super::machine::{Machine, TimerKey};
 use super::wire::{Head, Message, Scope};
 use crate::basics::id::InstanceId;
 use crate::basics::prelude::*;
@@ -11,7 +11,7 @@ use crate::basics::time::Instant;
 
 /// The dissemination state of log updates. Membership updates are queued in `Rumours`.
 #[derive(Default, Debug)]
-pub(super) struct Spread {
+pub(super) struct Dissemination {
     /// The logs that have entries not yet pushed to peers, each with the sequence number that
     /// precedes those entries.
     pub(super) unpushed: SortedMap<InstanceId, u64>,
@@ -21,27 +21,27 @@ pub(super) struct Spread {
     /// The logs that are being announced, ordered from the oldest announcement to the newest.
     order: SortedMap<u64, InstanceId>,
     serial: u64,
-    pushed: Instant,
+    last_push_at: Instant,
     /// When local endpoint changes were last committed to this node's log.
-    pub(super) committed: Instant,
+    pub(super) last_commit_at: Instant,
     /// The time of the last gossip round.
     last_round: Instant,
     /// The time of the next gossip round, if one is scheduled.
-    round: Option<Instant>,
+    next_round: Option<Instant>,
 }
 
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Announcement {
-    at: u64,
+    serial: u64,
     /// The number of remaining gossip rounds that announce the log's latest sequence number.
-    left: u64,
+    rounds_remaining: u64,
     /// The log's last sequence number before the change that is being announced.
-    before: u64,
+    previous_head: u64,
 }
 
-impl Spread {
+impl Dissemination {
     pub(super) fn new(now: Instant) -> Self {
-        Self { pushed: now, committed: now, last_round: now, ..Self::default() }
+        Self { last_push_at: now, last_commit_at: now, last_round: now, ..Self::default() }
     }
 
     pub(super) fn forget(&mut self, instance: InstanceId) {
@@ -51,14 +51,17 @@ impl Spread {
 
     fn forget_head(&mut self, instance: InstanceId) {
         if let Some(news) = self.heads.remove(&instance) {
-            self.order.remove(&news.at);
+            self.order.remove(&news.serial);
         }
     }
 
-    fn announce(&mut self, instance: InstanceId, left: u64, before: u64) {
+    fn announce(&mut self, instance: InstanceId, rounds_remaining: u64, previous_head: u64) {
         self.forget_head(instance);
         self.serial += 1;
-        self.heads.insert(instance, Announcement { at: self.serial, left, before });
+        self.heads.insert(
+            instance,
+            Announcement { serial: self.serial, rounds_remaining, previous_head },
+        );
         self.order.insert(self.serial, instance);
     }
 
@@ -73,18 +76,21 @@ impl Spread {
 impl Machine {
     /// Schedules the dissemination of a changed log. Gossip rounds announce its latest sequence
     /// number, and its entries after sequence number `before` are pushed to peers.
-    pub(super) fn spread_ops(&mut self, instance: InstanceId, before: u64) {
-        self.spread.announce(instance, self.retransmit_limit(), before);
+    pub(super) fn disseminate_ops(&mut self, instance: InstanceId, before: u64) {
+        self.dissemination.announce(instance, self.retransmit_limit(), before);
         self.schedule_round();
         if self.directory(instance).is_some_and(|replica| replica.head() > before) {
-            self.spread.unpushed.entry(instance).or_insert(before);
-            self.at(Key::Push, self.spread.pushed + self.settings.pace.push);
+            self.dissemination.unpushed.entry(instance).or_insert(before);
+            self.set_timer_at(
+                TimerKey::Push,
+                self.dissemination.last_push_at + self.settings.pace.push,
+            );
         }
     }
 
     /// Schedules a gossip round after a random delay, unless one is already scheduled.
     pub(super) fn schedule_round(&mut self) {
-        if self.spread.round.is_none() {
+        if self.dissemination.next_round.is_none() {
             let at = self.now() + self.jitter(self.settings.pace.round);
             self.set_round(at);
         }
@@ -93,40 +99,40 @@ impl Machine {
     /// Moves the next gossip round earlier, so that a membership change does not wait for most of
     /// an interval at every hop. The minimum interval between rounds still applies.
     pub(super) fn expedite_round(&mut self) {
-        let due = self.spread.last_round + self.settings.pace.round;
+        let due = self.dissemination.last_round + self.settings.pace.round;
         let at = due.max(self.now() + self.jitter(self.settings.pace.push));
-        if self.spread.round.is_none_or(|round| at < round) {
+        if self.dissemination.next_round.is_none_or(|round| at < round) {
             self.set_round(at);
         }
     }
 
     fn set_round(&mut self, at: Instant) {
-        self.spread.round = Some(at);
-        self.at(Key::Round, at);
+        self.dissemination.next_round = Some(at);
+        self.set_timer_at(TimerKey::Round, at);
     }
 
     /// Runs a gossip round: sends pending updates to a few random members.
-    pub(super) fn round(&mut self) {
-        (self.spread.last_round, self.spread.round) = (self.now(), None);
+    pub(super) fn run_round(&mut self) {
+        (self.dissemination.last_round, self.dissemination.next_round) = (self.now(), None);
         let targets = self.members.sample(&mut self.rng, FANOUT, |known| !known.is_tcp_only());
         for instance in &targets {
             let Some(known) = self.members.get(*instance) else { continue };
             let addr = known.member.addr;
-            let mut packet = self.packet(*instance, Some(addr));
+            let mut packet = self.start_packet(*instance, Some(addr));
             self.append_log_updates(&mut packet);
             self.send_with_updates(packet);
         }
-        for instance in self.spread.newest() {
-            let Some(news) = self.spread.heads.get_mut(&instance) else { continue };
-            news.left = news.left.saturating_sub(1);
-            if news.left == 0 {
-                self.spread.forget_head(instance);
+        for instance in self.dissemination.newest() {
+            let Some(news) = self.dissemination.heads.get_mut(&instance) else { continue };
+            news.rounds_remaining = news.rounds_remaining.saturating_sub(1);
+            if news.rounds_remaining == 0 {
+                self.dissemination.forget_head(instance);
             }
         }
         let more = self.ping_disputed() | self.retry_op_requests();
         // Queued membership updates justify another round only if some node can receive them.
-        let news = !targets.is_empty() && !self.rumours.is_empty();
-        if more || news || !self.spread.heads.is_empty() {
+        let news = !targets.is_empty() && !self.rumors.is_empty();
+        if more || news || !self.dissemination.heads.is_empty() {
             self.set_round(self.now() + self.settings.pace.round);
         }
     }
@@ -134,9 +140,9 @@ impl Machine {
     /// Appends the latest sequence numbers of the recently changed logs to a packet, newest first.
     /// Also appends the new entries of those logs if they are small.
     fn append_log_updates(&mut self, packet: &mut PacketBuilder) {
-        let newest = self.spread.newest();
+        let newest = self.dissemination.newest();
         let news: Vec<Head> =
-            newest.into_iter().filter_map(|instance| self.head_of(instance)).collect();
+            newest.into_iter().filter_map(|instance| self.log_head_of(instance)).collect();
         for heads in news.chunks(HEADS_PER_MESSAGE) {
             self.append(packet, &Message::Heads { scope: Scope::Some, heads: heads.to_vec() });
         }
@@ -144,8 +150,8 @@ impl Machine {
         // may be lost.
         let mut left = ROUND_OPS_BYTES.min(packet.capacity());
         for head in news {
-            let Some(news) = self.spread.heads.get(&head.boot) else { continue };
-            for message in self.ops_after(head.boot, news.before, left) {
+            let Some(news) = self.dissemination.heads.get(&head.boot) else { continue };
+            for message in self.ops_after(head.boot, news.previous_head, left) {
                 let Message::Ops { ops, .. } = &message else { continue };
                 let bytes: usize = ops.iter().map(Op::wire_bytes).sum();
                 let Some(rest) = left.checked_sub(bytes + OPS_HEADER) else { return };
@@ -159,9 +165,9 @@ impl Machine {
     /// the new sequence number in gossip rounds and then request the entries.
     pub(super) fn push(&mut self) {
         let now = self.now();
-        let since = now.since(self.spread.pushed).min(PUSH_BURST);
-        self.spread.pushed = now;
-        let unpushed = core::mem::take(&mut self.spread.unpushed);
+        let since = now.since(self.dissemination.last_push_at).min(PUSH_BURST);
+        self.dissemination.last_push_at = now;
+        let unpushed = core::mem::take(&mut self.dissemination.unpushed);
         let targets = self.members.sample(&mut self.rng, FANOUT, |known| !known.is_tcp_only());
         if targets.is_empty() {
             return;
@@ -185,8 +191,8 @@ impl Machine {
         for instance in targets {
             let Some(known) = self.members.get(instance) else { continue };
             let addr = known.member.addr;
-            let mut packet = self.packet(instance, Some(addr));
-            packet.left = PUSH_DATAGRAMS;
+            let mut packet = self.start_packet(instance, Some(addr));
+            packet.datagrams_remaining = PUSH_DATAGRAMS;
             for message in &messages {
                 self.append(&mut packet, message);
             }

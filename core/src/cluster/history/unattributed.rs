@@ -11,7 +11,7 @@ use crate::routing::EndpointId;
 
 /// A failed TLS handshake, or a refusal without a token for the endpoint.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Stranger {
+pub struct UnattributedFailure {
     pub(super) address: IpAddr,
     pub(super) cause: Cause,
     pub(super) on_proxy_port: bool,
@@ -24,7 +24,7 @@ pub struct Stranger {
     pub(super) subject: String,
 }
 
-impl Stranger {
+impl UnattributedFailure {
     /// Describes a failed connection from `address` to the upstream port or the proxy port.
     pub fn new(address: IpAddr, cause: Cause, on_proxy_port: bool) -> Self {
         let (address, server_name, subject) =
@@ -58,32 +58,37 @@ impl Stranger {
 /// The repetitions of one failure.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(super) struct Series {
-    pub(super) stranger: Stranger,
-    pub(super) first: Millis,
-    pub(super) last: Millis,
+    pub(super) failure: UnattributedFailure,
+    pub(super) first_seen: Millis,
+    pub(super) last_seen: Millis,
     pub(super) count: u64,
 }
 
 /// The failures on one node, from the least to the most recent.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub(super) struct Strangers(pub(super) Vec<Series>);
+pub(super) struct UnattributedFailures(pub(super) Vec<Series>);
 
-impl Strangers {
+impl UnattributedFailures {
     /// Records a failure. Returns whether it only repeats an earlier one.
-    pub(super) fn add(&mut self, stranger: Stranger, now: Millis) -> bool {
-        self.0.retain(|series| now < series.last + RETENTION);
-        let known = self.0.iter().position(|series| series.stranger == stranger);
+    pub(super) fn add(&mut self, failure: UnattributedFailure, now: Millis) -> bool {
+        self.0.retain(|series| now < series.last_seen + RETENTION);
+        let known = self.0.iter().position(|series| series.failure == failure);
         let (first, count) =
-            known.map(|at| self.0.remove(at)).map_or((now, 0), |it| (it.first, it.count));
-        let owner = Owner::at(stranger.address);
-        let is_same = |series: &Series| Owner::at(series.stranger.address) == owner;
+            known.map(|at| self.0.remove(at)).map_or((now, 0), |it| (it.first_seen, it.count));
+        let owner = Owner::at(failure.address);
+        let is_same = |series: &Series| Owner::at(series.failure.address) == owner;
         if self.0.iter().filter(|series| is_same(series)).count() >= PER_ADDRESS_MAX
             && let Some(oldest) = self.0.iter().position(is_same)
         {
             self.0.remove(oldest);
         }
-        self.0.push(Series { stranger, first: first.min(now), last: now, count: count + 1 });
-        while self.0.iter().map(|series| series.stranger.size()).sum::<usize>() > SIZE_MAX {
+        self.0.push(Series {
+            failure,
+            first_seen: first.min(now),
+            last_seen: now,
+            count: count + 1,
+        });
+        while self.0.iter().map(|series| series.failure.size()).sum::<usize>() > SIZE_MAX {
             self.0.remove(0);
         }
         known.is_some()
@@ -91,17 +96,17 @@ impl Strangers {
 
     pub(super) fn encode(&self) -> Vec<u8> {
         let mut out = Writer::new();
-        out.count(self.0.len());
-        for Series { stranger, first, last, count } in &self.0 {
-            out.address(stranger.address);
-            out.cause(Some(stranger.cause));
-            out.byte(u8::from(stranger.on_proxy_port));
-            out.byte(stranger.alert);
-            out.text(&stranger.server_name);
-            out.text(stranger.endpoint.as_ref().map_or("", EndpointId::as_str));
-            out.text(&stranger.subject);
-            for number in [*first, last - first, *count] {
-                out.number(number);
+        out.write_count(self.0.len());
+        for Series { failure, first_seen, last_seen, count } in &self.0 {
+            out.address(failure.address);
+            out.write_cause(Some(failure.cause));
+            out.write_u8(u8::from(failure.on_proxy_port));
+            out.write_u8(failure.alert);
+            out.text(&failure.server_name);
+            out.text(failure.endpoint.as_ref().map_or("", EndpointId::as_str));
+            out.text(&failure.subject);
+            for number in [*first_seen, last_seen - first_seen, *count] {
+                out.write_varint(number);
             }
         }
         out.0
@@ -109,19 +114,24 @@ impl Strangers {
 
     pub(super) fn decode(value: &[u8]) -> Option<Self> {
         let series = |from: &mut Reader<'_>| {
-            let stranger = Stranger {
+            let failure = UnattributedFailure {
                 address: from.address()?,
-                cause: Cause::from_code(from.byte()?),
-                on_proxy_port: from.byte()? != 0,
-                alert: from.byte()?,
+                cause: Cause::from_code(from.read_u8()?),
+                on_proxy_port: from.read_u8()? != 0,
+                alert: from.read_u8()?,
                 server_name: from.text()?,
                 endpoint: from.text()?.parse().ok(),
                 subject: from.text()?,
             };
-            let first = from.number()?;
-            Some(Series { stranger, first, last: first + from.number()?, count: from.number()? })
+            let first_seen = from.read_varint()?;
+            Some(Series {
+                failure,
+                first_seen,
+                last_seen: first_seen + from.read_varint()?,
+                count: from.read_varint()?,
+            })
         };
-        Reader::new(value)?.list(series).map(Self)
+        Reader::new(value)?.read_list(series).map(Self)
     }
 }
 

@@ -9,9 +9,9 @@ pub(super) fn log10_milli(n: usize) -> u32 {
     }
     let rest = u32::try_from(rest).expect("the loop reduced the value below 10,000");
     // Interpolate linearly between table entries, which is accurate enough for timeouts.
-    let at = STEPS.partition_point(|(from, _)| *from <= rest);
-    let Some((low, value)) = at.checked_sub(1).and_then(|at| STEPS.get(at)) else { return 0 };
-    let next = STEPS.get(at).unwrap_or(&(10_000, 4_000));
+    let at = LOG10_TABLE.partition_point(|(from, _)| *from <= rest);
+    let Some((low, value)) = at.checked_sub(1).and_then(|at| LOG10_TABLE.get(at)) else { return 0 };
+    let next = LOG10_TABLE.get(at).unwrap_or(&(10_000, 4_000));
     whole + value + (rest - low) * (next.1 - value) / (next.0 - low).max(1)
 }
 
@@ -21,7 +21,7 @@ pub(super) fn decimal_digits(n: usize) -> u64 {
 }
 
 /// Lookup table of (n, 1,000 · log10(n)) pairs.
-const STEPS: [(u32, u32); 29] = [
+const LOG10_TABLE: [(u32, u32); 29] = [
     (1, 0),
     (2, 301),
     (3, 477),

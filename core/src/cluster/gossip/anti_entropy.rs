@@ -1,10 +1,10 @@
 //! Anti-entropy: nodes periodically compare their state in pairs, to recover lost updates.
 
-use super::consult::SyncPurpose;
 use super::dispatch::{PacketBuilder, Source};
-use super::machine::{Key, Machine};
+use super::dissemination::HEADS_PER_MESSAGE;
+use super::machine::{Machine, TimerKey};
 use super::member::State;
-use super::spread::HEADS_PER_MESSAGE;
+use super::sync::SyncPurpose;
 use super::wire::{Head, Message, Scope, StateUpdate};
 use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::prelude::*;
@@ -13,14 +13,14 @@ use crate::basics::sorted_set::SortedSet;
 impl Machine {
     /// Starts an anti-entropy comparison with a random live node and schedules the next comparison.
     /// Schedules nothing if no other node is live.
-    pub(super) fn compare(&mut self) {
+    pub(super) fn start_anti_entropy(&mut self) {
         self.full_scans = 0;
         let Some(instance) = self.members.sample(&mut self.rng, 1, |_| true).pop() else { return };
-        self.after(Key::Compare, self.settings.pace.compare);
+        self.set_timer_after(TimerKey::AntiEntropy, self.settings.pace.compare);
         let Some(known) = self.members.get(instance) else { return };
         let addr = known.member.addr;
         if known.is_tcp_only() {
-            self.sync_heads(instance, SyncPurpose::Compare);
+            self.sync_heads(instance, SyncPurpose::AntiEntropy);
             return;
         }
         let hash = self.digest();
@@ -33,8 +33,8 @@ impl Machine {
         if let Some(digest) = self.digest {
             return digest;
         }
-        let live = self.members.live.iter().filter_map(|instance| self.head_of(*instance));
-        let all = live.chain(self.head_of(self.me.boot));
+        let live = self.members.live.iter().filter_map(|instance| self.log_head_of(*instance));
+        let all = live.chain(self.log_head_of(self.local_member.boot));
         let digest = all.fold(0, |sum: u64, head| sum.wrapping_add(hash(&head)));
         self.digest = Some(digest);
         digest
@@ -42,9 +42,9 @@ impl Machine {
 
     /// Returns a node's incarnation number and the last sequence number of its endpoint log, or
     /// `None` if this node has no copy of that log.
-    pub(super) fn head_of(&self, instance: InstanceId) -> Option<Head> {
-        if instance == self.me.boot {
-            let (incarnation, head) = (self.me.incarnation, self.own.log().head());
+    pub(super) fn log_head_of(&self, instance: InstanceId) -> Option<Head> {
+        if instance == self.local_member.boot {
+            let (incarnation, head) = (self.local_member.incarnation, self.local_log.log().head());
             return Some(Head { boot: instance, incarnation, head });
         }
         let incarnation = self.members.get(instance)?.member.incarnation;
@@ -53,11 +53,11 @@ impl Machine {
 
     /// Returns the endpoint log positions of this node and all live peers. The peers are sorted by
     /// most recent change first.
-    fn heads(&self) -> Vec<Head> {
+    fn log_heads(&self) -> Vec<Head> {
         let mut live: Vec<_> = self.members.live_members().collect();
-        live.sort_unstable_by_key(|known| core::cmp::Reverse(known.changed));
-        let others = live.into_iter().filter_map(|known| self.head_of(known.member.boot));
-        self.head_of(self.me.boot).into_iter().chain(others).collect()
+        live.sort_unstable_by_key(|known| core::cmp::Reverse(known.change_serial));
+        let others = live.into_iter().filter_map(|known| self.log_head_of(known.member.boot));
+        self.log_head_of(self.local_member.boot).into_iter().chain(others).collect()
     }
 
     /// Handles a peer's anti-entropy digest. If it differs from this node's digest, replies with
@@ -65,13 +65,13 @@ impl Machine {
     /// can find what it lacks.
     pub(super) fn handle_digest(&mut self, from: Source, hash: u64, reply: &mut PacketBuilder) {
         if hash == self.digest() {
-            return self.replicas.settle(from.instance);
+            return self.replicas.clear_exhausted(from.instance);
         }
         let known = self.members.get(from.instance).is_some();
         if !known || !self.allow_full_scan(reply) {
             return;
         }
-        let heads = self.heads();
+        let heads = self.log_heads();
         let all = heads.len() <= HEADS_PER_MESSAGE;
         let scope = if all { Scope::All } else { Scope::Latest };
         for part in heads.chunks(HEADS_PER_MESSAGE).take(DIGEST_REPLY_MESSAGES) {
@@ -85,8 +85,8 @@ impl Machine {
         instance: InstanceId,
         purpose: SyncPurpose,
     ) -> Option<QueryId> {
-        let heads = self.heads();
-        let mut packet = self.packet(instance, None);
+        let heads = self.log_heads();
+        let mut packet = self.start_packet(instance, None);
         self.append(&mut packet, &Message::Heads { scope: Scope::All, heads });
         self.piggyback_updates(&mut packet);
         self.send_sync(packet, purpose)
@@ -109,7 +109,7 @@ impl Machine {
             // difference must be older, so only a full sync can find it.
             Scope::Latest if !differs && self.now() >= self.last_full_sync + FULL_SYNC_INTERVAL => {
                 self.last_full_sync = self.now();
-                self.sync_heads(from.instance, SyncPurpose::Compare);
+                self.sync_heads(from.instance, SyncPurpose::AntiEntropy);
             }
             Scope::Latest | Scope::Some => {}
         }
@@ -138,11 +138,12 @@ impl Machine {
             return;
         }
         let listed: SortedSet<InstanceId> = heads.iter().map(|head| head.boot).collect();
-        let all =
-            [&self.me].into_iter().chain(self.members.live_members().map(|known| &known.member));
+        let all = [&self.local_member]
+            .into_iter()
+            .chain(self.members.live_members().map(|known| &known.member));
         let missing = all.filter(|member| !listed.contains(&member.boot));
         for member in missing.cloned().collect::<Vec<_>>() {
-            let heads = self.head_of(member.boot).into_iter().collect();
+            let heads = self.log_head_of(member.boot).into_iter().collect();
             self.append(reply, &Message::Member(member));
             self.append(reply, &Message::Heads { scope: Scope::Some, heads });
         }
@@ -154,8 +155,8 @@ impl Machine {
     /// Reconciles a peer's view of one node (incarnation number and log position) with this node's
     /// view. Returns `true` if the views differ.
     fn reconcile_head(&mut self, from: Source, head: &Head, reply: &mut PacketBuilder) -> bool {
-        if head.boot == self.me.boot {
-            return self.compare_heads(head, self.own.log().head(), reply);
+        if head.boot == self.local_member.boot {
+            return self.compare_heads(head, self.local_log.log().head(), reply);
         }
         let Some(known) = self.members.get(head.boot) else {
             self.append(reply, &Message::Who(head.boot));
@@ -186,7 +187,7 @@ impl Machine {
         }
         let mine = self.replicas.head(head.boot).unwrap_or(head.head);
         if head.boot == from.instance && head.head <= mine {
-            self.replicas.settle(head.boot);
+            self.replicas.clear_exhausted(head.boot);
         }
         self.compare_heads(head, mine, reply) || head.incarnation != incarnation
     }
@@ -196,9 +197,9 @@ impl Machine {
     /// Returns `true` if the positions differ.
     fn compare_heads(&mut self, theirs: &Head, mine: u64, reply: &mut PacketBuilder) -> bool {
         if theirs.head > mine {
-            self.want(theirs.boot, theirs.head, reply);
+            self.request_up_to(theirs.boot, theirs.head, reply);
         } else if theirs.head < mine {
-            let heads = self.head_of(theirs.boot).into_iter().collect();
+            let heads = self.log_head_of(theirs.boot).into_iter().collect();
             self.append(reply, &Message::Heads { scope: Scope::Some, heads });
         }
         theirs.head != mine

@@ -7,7 +7,7 @@ use core::fmt::Write as _;
 
 /// An agent's claims about itself. Older agents make none.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
-pub struct Introduction {
+pub struct AgentReport {
     /// The instance ID of the agent's process, which all its tunnels share.
     pub instance: Option<u64>,
     /// The outage that this tunnel ends.
@@ -23,29 +23,31 @@ pub struct Outage {
     pub errors: Vec<(Cause, u32)>,
 }
 
-impl Introduction {
+impl AgentReport {
     /// Reads the headers of a handshake, and ignores those that are malformed.
     pub fn read(fields: &Fields) -> Self {
         let text = |name| fields.get(name).and_then(|value| core::str::from_utf8(value).ok());
         let is_id =
             |text: &&str| text.len() == 16 && text.bytes().all(|byte| byte.is_ascii_hexdigit());
         Self {
-            instance: text(INSTANCE).filter(is_id).and_then(|id| u64::from_str_radix(id, 16).ok()),
-            outage: text(OUTAGE).and_then(Outage::parse),
+            instance: text(INSTANCE_HEADER)
+                .filter(is_id)
+                .and_then(|id| u64::from_str_radix(id, 16).ok()),
+            outage: text(OUTAGE_HEADER).and_then(Outage::parse),
         }
     }
 
     /// Adds the headers to a handshake.
     pub fn write(&self, fields: &mut Fields) {
         if let Some(instance) = self.instance {
-            fields.push(INSTANCE.as_bytes(), format!("{instance:016x}").as_bytes());
+            fields.push(INSTANCE_HEADER.as_bytes(), format!("{instance:016x}").as_bytes());
         }
         if let Some(outage) = &self.outage {
             let mut text = format!("{}", millis(outage.duration));
             for (cause, count) in &outage.errors {
                 _ = write!(text, "; {}={count}", cause.name());
             }
-            fields.push(OUTAGE.as_bytes(), text.as_bytes());
+            fields.push(OUTAGE_HEADER.as_bytes(), text.as_bytes());
         }
     }
 }
@@ -74,7 +76,7 @@ impl Outage {
     }
 }
 
-const INSTANCE: &str = "x-pico-agent";
-const OUTAGE: &str = "x-pico-outage";
+const INSTANCE_HEADER: &str = "x-pico-agent";
+const OUTAGE_HEADER: &str = "x-pico-outage";
 /// The maximum number of different errors in an outage.
 pub(super) const ERRORS_MAX: usize = 4;

@@ -7,9 +7,9 @@ use crate::cluster::history::{Cause, Millis};
 use crate::routing::EndpointId;
 
 /// An offline endpoint whose last agent did not shut down cleanly, or has since been refused.
-pub(crate) struct Loss<'a> {
+pub(crate) struct LostEndpoint<'a> {
     pub(crate) endpoint: &'a EndpointId,
-    pub(crate) since: Millis,
+    pub(crate) offline_since: Millis,
     pub(crate) cause: Cause,
     /// Why the agent cannot reconnect, if that differs from `cause`.
     pub(crate) refusal: Option<Cause>,
@@ -21,17 +21,19 @@ pub(crate) struct Loss<'a> {
 
 impl View<'_> {
     /// Returns the offline endpoints that were lost or refused `within` this time, sorted by name.
-    pub(crate) fn losses(&self, now: Instant, within: Duration) -> Vec<Loss<'_>> {
+    pub(crate) fn lost_endpoints(&self, now: Instant, within: Duration) -> Vec<LostEndpoint<'_>> {
         let (from, _) = self.period(now, Window { since: Some(within), ..Window::default() });
         let offline = self.summaries().filter(|(.., is_online)| !is_online);
         let losses = offline.filter_map(|(endpoint, summary, _)| {
-            let (since, cause) = summary.end(&self.nodes)?;
-            let refused = summary.refused.map(|(_, latest)| latest).filter(|at| *at >= since);
+            let (offline_since, cause) = summary.end(&self.nodes)?;
+            let refused =
+                summary.refusal_times.map(|(_, latest)| latest).filter(|at| *at >= offline_since);
             let refusal = refused.and(summary.refusal).filter(|refusal| *refusal != cause);
             let is_lost = cause != Cause::Shutdown || refusal.is_some();
-            let (owner, lifetime) = (summary.owner, since.saturating_sub(summary.first));
-            let loss = Loss { endpoint, since, cause, refusal, owner, lifetime };
-            (is_lost && refused.unwrap_or(since) >= from).then_some(loss)
+            let (owner, lifetime) =
+                (summary.owner, offline_since.saturating_sub(summary.oldest_start));
+            let loss = LostEndpoint { endpoint, offline_since, cause, refusal, owner, lifetime };
+            (is_lost && refused.unwrap_or(offline_since) >= from).then_some(loss)
         });
         losses.collect()
     }

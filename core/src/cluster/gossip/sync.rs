@@ -2,7 +2,7 @@
 //! does not reach.
 
 use super::dispatch::{PacketBuilder, Source};
-use super::machine::{Action, Key, Machine, UnexpectedPeer};
+use super::machine::{Action, Machine, TimerKey, UnexpectedPeer};
 use super::wire::{self, Message};
 use crate::basics::id::{InstanceId, QueryId};
 use crate::basics::time::Instant;
@@ -13,7 +13,7 @@ use core::net::SocketAddr;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum SyncPurpose {
     /// Checks that a member is alive, or compares state with it for anti-entropy.
-    Compare,
+    AntiEntropy,
     /// Fetches a member's state for the initial sync.
     Join,
     /// Fetches part of a snapshot of the endpoints that the given node serves.
@@ -33,7 +33,7 @@ pub(super) struct PendingSync {
     peer: InstanceId,
     addr: SocketAddr,
     purpose: SyncPurpose,
-    sent: Instant,
+    sent_at: Instant,
 }
 
 impl Machine {
@@ -60,10 +60,10 @@ impl Machine {
         }
         self.last_sync_id += 1;
         let (ask, to) = (QueryId(self.last_sync_id), packet.to);
-        self.syncs.insert(ask, PendingSync { peer: to, addr, purpose, sent: self.now() });
-        self.after(Key::SyncTimeout(ask), self.settings.pace.consult);
+        self.syncs.insert(ask, PendingSync { peer: to, addr, purpose, sent_at: self.now() });
+        self.set_timer_after(TimerKey::SyncTimeout(ask), self.settings.pace.consult);
         let bytes = packet.into_bytes();
-        self.act(Action::Consult { ask, to, addr, bytes });
+        self.push_action(Action::Consult { ask, to, addr, bytes });
         Some(ask)
     }
 
@@ -73,18 +73,18 @@ impl Machine {
         instance: InstanceId,
         addr: SocketAddr,
     ) -> Option<QueryId> {
-        let mut packet = self.packet(instance, None);
+        let mut packet = self.start_packet(instance, None);
         // The sequence number is unused, because any response proves that the member is alive.
         self.append(&mut packet, &Message::Ping { seq: 0, target: instance });
         self.piggyback_updates(&mut packet);
-        self.send_sync_to(packet, addr, SyncPurpose::Compare)
+        self.send_sync_to(packet, addr, SyncPurpose::AntiEntropy)
     }
 
     /// Pings an address over TCP to discover which node is there. Unlike a UDP ping, this works
     /// when UDP is blocked, and a failed handshake reveals mismatched cluster keys.
     pub(super) fn identify_over_tcp(&mut self, addr: SocketAddr) {
-        let mut packet = self.packet(InstanceId(0), None);
-        self.append(&mut packet, &Message::Member(self.me.clone()));
+        let mut packet = self.start_packet(InstanceId(0), None);
+        self.append(&mut packet, &Message::Member(self.local_member.clone()));
         self.append(&mut packet, &Message::Ping { seq: 0, target: InstanceId(0) });
         self.send_sync_to(packet, addr, SyncPurpose::Identify);
     }
@@ -93,22 +93,26 @@ impl Machine {
     pub(super) fn handle_sync_request(&mut self, ask: QueryId, bytes: &[u8]) {
         // A requester from another cluster gets only the packet header, which contains this
         // cluster's name.
-        let mut reply = self.packet(InstanceId(0), None);
+        let mut reply = self.start_packet(InstanceId(0), None);
         if let Some((instance, messages)) = self.parse_packet(bytes) {
-            reply = self.packet(instance, None);
+            reply = self.start_packet(instance, None);
             self.start_with_clock(&mut reply, 0);
-            self.handle_messages(Source { instance, addr: None, ours: true }, messages, &mut reply);
+            self.handle_messages(
+                Source { instance, addr: None, is_for_this_instance: true },
+                messages,
+                &mut reply,
+            );
             self.piggyback_updates(&mut reply);
         }
-        self.act(Action::Answer { ask, bytes: reply.into_bytes() });
+        self.push_action(Action::Answer { ask, bytes: reply.into_bytes() });
     }
 
     /// Handles the response to a sync request, or its failure if `answer` is `None`.
     pub(super) fn handle_sync_response(&mut self, ask: QueryId, answer: Option<&Bytes>) {
-        let Some(PendingSync { peer, addr, purpose, sent }) = self.syncs.remove(&ask) else {
+        let Some(PendingSync { peer, addr, purpose, sent_at }) = self.syncs.remove(&ask) else {
             return;
         };
-        self.timers.forget(Key::SyncTimeout(ask));
+        self.timers.forget(TimerKey::SyncTimeout(ask));
         if let (SyncPurpose::Identify, Some(bytes)) = (purpose, answer) {
             self.check_responder(addr, bytes);
         }
@@ -125,7 +129,7 @@ impl Machine {
         }
         let Some((peer, messages)) = answer else {
             if purpose == SyncPurpose::Join {
-                self.join_failed();
+                self.on_join_failed();
             }
             return;
         };
@@ -134,22 +138,22 @@ impl Machine {
         }
         self.probe_succeeded_over_tcp(peer, ask);
         let join_messages = (purpose == SyncPurpose::Join).then(|| messages.clone());
-        let source = Source { instance: peer, addr: None, ours: true };
-        let mut reply = self.packet(peer, None);
+        let source = Source { instance: peer, addr: None, is_for_this_instance: true };
+        let mut reply = self.start_packet(peer, None);
         let missing = self.prepare_catch_up(purpose);
         let clock = messages.clock();
         self.handle_messages(source, messages, &mut reply);
         if let Some((_, unix_time)) = clock {
-            self.record_clock(peer, sent, unix_time);
+            self.record_clock(peer, sent_at, unix_time);
         }
         if let Some(messages) = join_messages {
             self.handle_join_response(peer, messages);
         }
         if purpose == SyncPurpose::Identify {
-            self.handle_contact_ack(source);
+            self.handle_discovery_ack(source);
         }
         let progressed = self.request_remaining_ops(missing, &mut reply);
-        self.follow_up(reply, purpose, progressed);
+        self.send_follow_up(reply, purpose, progressed);
     }
 
     /// Reports [`Action::Missed`] if a sync response came from another cluster or from this node.
@@ -157,21 +161,21 @@ impl Machine {
         let Ok((envelope, _)) = wire::open(bytes) else { return };
         let why = if envelope.cluster != self.settings.cluster {
             UnexpectedPeer::Stranger(envelope.cluster.into())
-        } else if envelope.from == self.me.boot {
+        } else if envelope.from == self.local_member.boot {
             UnexpectedPeer::Oneself
         } else {
             return;
         };
-        self.act(Action::Missed { addr, why });
+        self.push_action(Action::Missed { addr, why });
     }
 
     /// Sends the messages in `reply`, if any, as a follow-up sync request to the node that
     /// responded. The number of consecutive follow-ups is limited, but a response that advanced the
     /// initial sync does not count toward the limit.
-    fn follow_up(&mut self, reply: PacketBuilder, purpose: SyncPurpose, progressed: bool) {
+    fn send_follow_up(&mut self, reply: PacketBuilder, purpose: SyncPurpose, progressed: bool) {
         let times = match purpose {
             SyncPurpose::FollowUp(times) if progressed => times.saturating_add(1),
-            SyncPurpose::Compare | SyncPurpose::Join | SyncPurpose::Identify => FOLLOW_UPS,
+            SyncPurpose::AntiEntropy | SyncPurpose::Join | SyncPurpose::Identify => FOLLOW_UPS,
             SyncPurpose::FollowUp(times) => times,
             SyncPurpose::Fetch(_) | SyncPurpose::Leave => 0,
         };

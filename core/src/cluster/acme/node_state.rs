@@ -6,7 +6,7 @@ use super::options::Options;
 use super::peers::Peers;
 use super::schedule::Schedule;
 use super::session::Context;
-use super::store::{Change, Claim, Store};
+use super::store::{Change, OrderClaim, Store};
 use crate::basics::prelude::*;
 use crate::basics::seed::Rng;
 use crate::basics::sorted_set::SortedSet;
@@ -16,25 +16,25 @@ use crate::basics::unix_time::UnixTime;
 /// The number of this node's writes that are remembered until the host reports them back.
 const UNCONFIRMED_MAX: usize = 256;
 
-pub(super) struct Local {
+pub(super) struct NodeState {
     pub(super) options: Options,
     pub(super) crypto: Box<dyn Crypto + Send + Sync>,
     pub(super) rng: Rng,
     pub(super) clock: Monotonic,
     pub(super) store: Store,
     /// The other live nodes.
-    pub(super) others: SortedSet<String>,
+    pub(super) live_peers: SortedSet<String>,
     /// The claim that remains between tasks while an order waits for a slow DNS command.
-    pub(super) parked_claim: Option<Claim>,
+    pub(super) parked_claim: Option<OrderClaim>,
     pub(super) actions: VecDeque<Action>,
     /// The latest reading of the wall clock, and when it was received.
-    reading: Option<(UnixTime, Instant)>,
+    clock_reading: Option<(UnixTime, Instant)>,
     started: Instant,
     unconfirmed: VecDeque<(Bytes, Option<Bytes>)>,
     last_id: u64,
 }
 
-impl Local {
+impl NodeState {
     pub(super) fn new(options: Options, crypto: Box<dyn Crypto + Send + Sync>, rng: Rng) -> Self {
         Self {
             store: Store::new(&options.directory, &options.node),
@@ -42,10 +42,10 @@ impl Local {
             crypto,
             rng,
             clock: Monotonic::default(),
-            others: SortedSet::new(),
+            live_peers: SortedSet::new(),
             parked_claim: None,
             actions: VecDeque::new(),
-            reading: None,
+            clock_reading: None,
             started: Instant::ZERO,
             unconfirmed: VecDeque::new(),
             last_id: 0,
@@ -54,12 +54,12 @@ impl Local {
 
     /// Sets the wall clock. Returns false if the reading only confirms the extrapolated time.
     pub(super) fn set_unix_time(&mut self, unix_time: UnixTime) -> bool {
-        if self.reading.is_none() {
+        if self.clock_reading.is_none() {
             self.started = self.clock.now();
         } else if self.unix_time().abs_diff(unix_time.as_unix()) <= 1 {
             return false;
         }
-        self.reading = Some((unix_time, self.clock.now()));
+        self.clock_reading = Some((unix_time, self.clock.now()));
         true
     }
 
@@ -109,7 +109,7 @@ impl Local {
     }
 
     pub(super) const fn has_unix_time(&self) -> bool {
-        self.reading.is_some()
+        self.clock_reading.is_some()
     }
 
     pub(super) fn uptime(&self) -> Duration {
@@ -123,14 +123,16 @@ impl Local {
 
     /// Converts an instant to Unix seconds.
     pub(super) fn unix_time_at(&self, at: Instant) -> u64 {
-        let (unix_time, read) = self.reading.unwrap_or((UnixTime::from_unix(0), Instant::ZERO));
+        let (unix_time, read) =
+            self.clock_reading.unwrap_or((UnixTime::from_unix(0), Instant::ZERO));
         (unix_time.as_unix() + (at - read).as_secs()).saturating_sub((read - at).as_secs())
     }
 
     /// Converts Unix seconds to an instant. Times before the latest reading become the time of that
     /// reading.
     pub(super) fn instant_of(&self, time: u64) -> Instant {
-        let (unix_time, read) = self.reading.unwrap_or((UnixTime::from_unix(0), Instant::ZERO));
+        let (unix_time, read) =
+            self.clock_reading.unwrap_or((UnixTime::from_unix(0), Instant::ZERO));
         read + Duration::from_secs(time.saturating_sub(unix_time.as_unix()))
     }
 
@@ -143,8 +145,8 @@ impl Local {
     }
 
     pub(super) fn peers(&self) -> Peers<'_> {
-        let (store, node, others) = (&self.store, &self.options.node, &self.others);
-        Peers { store, node, others, now: self.clock.now() }
+        let (store, node, live_peers) = (&self.store, &self.options.node, &self.live_peers);
+        Peers { store, node, live_peers, now: self.clock.now() }
     }
 
     fn apply(&mut self, key: &[u8], value: Option<&[u8]>) {
