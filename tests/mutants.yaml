@@ -665,10 +665,10 @@
   find: |-
     registration.failures = 0;
             }
-            if served != Served::ByOther {
+            if served != ListenerAvailability::Online {
   replace: |-
     }
-            if served != Served::ByOther {
+            if served != ListenerAvailability::Online {
   killed-by: { tests: [agent::register] }
 - name: backoff-is-reset-before-the-tunnel-is-stable
   file: core/src/agent/tunnels/registration.rs
@@ -682,8 +682,8 @@
   killed-by: { tests: [agent::register] }
 - name: earlier-failures-delay-moving-off-a-draining-node
   file: core/src/agent/tunnels/backoff.rs
-  find: Served::ByDraining => (limits.backoff_min, MOVING_BACKOFF_MAX),
-  replace: Served::ByDraining => (limits.backoff_min, limits.backoff_max),
+  find: ListenerAvailability::Draining => (limits.backoff_min, MOVING_BACKOFF_MAX),
+  replace: ListenerAvailability::Draining => (limits.backoff_min, limits.backoff_max),
   killed-by: { tests: [agent::flapping] }
 - name: retry-after-is-lost-at-the-next-address
   file: core/src/agent/tunnels/attempts.rs
@@ -697,8 +697,10 @@
   killed-by: { tests: [agent::register] }
 - name: a-drain-of-an-agent-closes-before-its-calls-end
   file: core/src/agent/tunnels/mod.rs
-  find: "old.clone() {\n                    self.uplinks.send(io, conn, rpc::Input::Drain);"
-  replace: "old.clone() { self.uplinks.close(io, conn, Reason::Draining);"
+  find: |-
+    draining_tunnels.clone() {
+                        self.uplinks.send(io, conn, rpc::Input::Drain);
+  replace: draining_tunnels.clone() { self.uplinks.close(io, conn, Reason::Draining);
   killed-by: { tests: [agent::drain] }
 - name: an-abandoned-call-loses-its-body
   file: core/src/protocols/rpc/receive.rs
@@ -766,9 +768,9 @@
   replace: "let _ = rules;"
   killed-by: { tests: [agent::header_rules] }
 - name: a-silent-address-stays-first
-  file: core/src/agent/names.rs
-  find: "name.first = (index + 1) %"
-  replace: "name.first = index %"
+  file: core/src/agent/dns_cache.rs
+  find: name.first_address_index = (index + 1) %
+  replace: name.first_address_index = index %
   killed-by: { tests: [agent::dns] }
 - name: a-dead-route-makes-its-listener-unhealthy
   file: core/src/agent/calls/retry.rs
@@ -787,7 +789,9 @@
   killed-by: { tests: [agent::forward] }
 - name: handshake-timeout-keeps-running-after-the-handshake
   file: core/src/agent/tunnels/mod.rs
-  find: "since: io.now() });\n        self.uplinks.set_due(conn, None);"
+  find: |-
+    since: io.now() });
+            self.uplinks.set_deadline(conn, None);
   replace: "since: io.now() });"
   killed-by: { tests: [agent::register] }
 - name: agent-stays-on-a-draining-node
@@ -1229,8 +1233,8 @@
   killed-by: { tests: [agent::redundancy] }
 - name: surplus-tunnel-is-dialed-forever
   file: core/src/agent/tunnels/redundancy.rs
-  find: self.active_count() > self.nodes()
-  replace: self.active_count() > self.nodes() + 100
+  find: self.active_count() > self.cluster_size()
+  replace: self.active_count() > self.cluster_size() + 100
   killed-by: { tests: [agent::redundancy] }
 - name: agents-are-not-notified-of-a-new-node
   file: core/src/server/worker/links.rs
@@ -1890,8 +1894,8 @@
   killed-by: { tests: [agent::gates] }
 - name: removed-user-keeps-open-websockets
   file: core/src/agent/calls/access.rs
-  find: "Some(Visitor::User(user))) => allow.allows(user),"
-  replace: "Some(Visitor::User(user))) => allow.allows(user) || true,"
+  find: Some(ClientAccess::User(user))) => allow.allows(user),
+  replace: Some(ClientAccess::User(user))) => allow.allows(user) || true,
   killed-by: { tests: [agent::gates] }
 
 # Shutdown during an outage

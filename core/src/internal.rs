@@ -120,7 +120,7 @@ pub mod management {
 
 /// The secrets of private links in HTTP messages.
 pub mod link {
-    pub use crate::agent::calls::link::{Presented, strip_response, take_secrets};
+    pub use crate::agent::calls::link::{PresentedSecret, strip_response, take_secrets};
 }
 
 /// Access rules, as they are written and as they are enforced.

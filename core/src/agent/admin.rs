@@ -33,7 +33,7 @@ pub struct AdminOptions {
     /// If set, `/metrics` accepts only IP addresses, `localhost` and these names in `Host`.
     pub hosts: Option<Vec<String>>,
     /// Facts about the process, for the metrics.
-    pub about: BuildInfo,
+    pub build_info: BuildInfo,
     /// Formats the metrics.
     pub render: fn(&BuildInfo, &Status, Format) -> RenderedPage,
 }
@@ -43,14 +43,14 @@ pub struct AdminOptions {
 struct Worker {
     status: Status,
     /// Whether a status request is unanswered.
-    asked: bool,
+    is_status_pending: bool,
 }
 
 /// The state of a connection to the admin port.
 #[derive(Debug)]
 pub struct Client {
     /// The time of the accept or of the last request.
-    active: Instant,
+    last_active: Instant,
     /// The request that waits for the workers.
     waiting: Option<Route>,
 }
@@ -76,10 +76,10 @@ impl AdminPort {
         };
         let now = self.io.clock.now();
         if let Some(client) = self.io.conns.get_mut(conn) {
-            client.own = Client { active: now, waiting: Some(route) };
+            client.own = Client { last_active: now, waiting: Some(route) };
         }
         for (id, worker) in (0..).map(WorkerId).zip(&mut self.workers) {
-            if !worker.status.finished && !core::mem::replace(&mut worker.asked, true) {
+            if !worker.status.finished && !core::mem::replace(&mut worker.is_status_pending, true) {
                 let (to, message) = (Address::Worker(id), Message::StatusRequest);
                 self.io.actions.push_back(Action::Letter { to, letter: message });
             }
@@ -108,10 +108,10 @@ impl AdminPort {
 
     /// Returns a request that can be answered, because all workers have responded or it has waited
     /// long enough.
-    fn next_due(&self) -> Option<(ConnId, Route)> {
-        let complete = self.workers.iter().all(|worker| !worker.asked);
+    fn next_answerable(&self) -> Option<(ConnId, Route)> {
+        let complete = self.workers.iter().all(|worker| !worker.is_status_pending);
         self.io.conns.iter().find_map(|(conn, client)| {
-            let is_due = complete || client.active + WORKER_TIMEOUT <= self.io.clock.now();
+            let is_due = complete || client.last_active + WORKER_TIMEOUT <= self.io.clock.now();
             Some((conn, client.waiting.filter(|_| is_due)?))
         })
     }
@@ -120,18 +120,22 @@ impl AdminPort {
         let mut status = Status::default();
         for worker in &self.workers {
             status.add(&worker.status);
-            status.silent += usize::from(worker.asked);
+            status.unresponsive_workers += usize::from(worker.is_status_pending);
         }
-        match (route, status.obstacle()) {
-            (Route::Health, _) if status.silent == 0 => local_response::plain_text(200, "ok\n"),
+        match (route, status.not_ready_reason()) {
+            (Route::Health, _) if status.unresponsive_workers == 0 => {
+                local_response::plain_text(200, "ok\n")
+            }
             (Route::Health, _) => local_response::plain_text(503, "a worker is not responding\n"),
             (Route::Ready, None) => local_response::plain_text(200, "ready\n"),
             (Route::Ready, Some(why)) => {
                 local_response::plain_text(503, &format!("not ready: {why}\n"))
             }
-            (Route::Metrics(format), _) => {
-                local_response::page(&(self.options.render)(&self.options.about, &status, format))
-            }
+            (Route::Metrics(format), _) => local_response::page(&(self.options.render)(
+                &self.options.build_info,
+                &status,
+                format,
+            )),
         }
     }
 
@@ -164,14 +168,14 @@ impl App for AdminPort {
 
     fn react(&mut self, input: Input<Message>) {
         if let Input::Accepted { conn, .. } = input {
-            let client = Client { active: self.io.clock.now(), waiting: None };
-            accept_http(self, conn, client, |client| client.active);
+            let client = Client { last_active: self.io.clock.now(), waiting: None };
+            accept_http(self, conn, client, |client| client.last_active);
         } else if let Input::Letter(Message::Drain) = input {
             self.io.actions.push_back(Action::Done);
         } else if let Input::Letter(Message::Status(id, status)) = input
             && let Some(worker) = self.workers.get_mut(usize::from(id.0))
         {
-            *worker = Worker { status: *status, asked: false };
+            *worker = Worker { status: *status, is_status_pending: false };
         }
     }
 
@@ -194,12 +198,12 @@ impl App for AdminPort {
     }
 
     fn settle(&mut self) {
-        while let Some((conn, route)) = self.next_due() {
+        while let Some((conn, route)) = self.next_answerable() {
             self.respond(conn, self.reply(route));
             self.run(conn);
         }
         let waiting = self.io.conns.iter().filter(|(_, client)| client.waiting.is_some());
-        if let Some(since) = waiting.map(|(_, client)| client.active).min() {
+        if let Some(since) = waiting.map(|(_, client)| client.last_active).min() {
             self.io.timers.set((), since + WORKER_TIMEOUT);
         }
     }

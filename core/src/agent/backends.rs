@@ -1,12 +1,12 @@
 //! A backend is one service of a listener, with the settings for passing requests to it. Each
 //! listener has a default backend, and one more for each of its path routes.
 
-use super::calls::Findings;
+use super::calls::Diagnostics;
+use super::dns_cache::NameId;
 use super::header_rules::HeaderRules;
 use super::in_process::InProcess;
 use super::io::Io;
 use super::listeners::ListenerKey;
-use super::names::NameId;
 use super::options::{BackendOptions, ForwardedHost};
 use super::settings::{self, HostHeader, Protocol};
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
@@ -33,7 +33,7 @@ impl BackendKeys {
         Self(ConnIds::new(Side::Dialed))
     }
 
-    pub(super) fn issue(&mut self, listener: ListenerKey) -> BackendKey {
+    pub(super) fn allocate(&mut self, listener: ListenerKey) -> BackendKey {
         BackendKey { listener, slot: self.0.issue() }
     }
 
@@ -60,11 +60,11 @@ impl<T> PerBackend<T> {
     }
 
     pub(super) fn at(&self, key: BackendKey) -> &T {
-        self.0.get(key.slot).expect(OUTLIVES)
+        self.0.get(key.slot).expect(KEY_INVARIANT)
     }
 
     pub(super) fn at_mut(&mut self, key: BackendKey) -> &mut T {
-        self.0.get_mut(key.slot).expect(OUTLIVES)
+        self.0.get_mut(key.slot).expect(KEY_INVARIANT)
     }
 }
 
@@ -94,7 +94,7 @@ pub(super) struct Backend {
     pub(super) headers: Option<Box<HeaderRules>>,
     /// Whether the last attempt to connect to the service failed.
     pub(super) unreachable: bool,
-    pub(super) findings: Findings,
+    pub(super) diagnostics: Diagnostics,
 }
 
 impl Backend {
@@ -108,8 +108,8 @@ impl Backend {
     ) -> Self {
         let service = match &options.in_process {
             // The entry only identifies the service's pool. An IP address causes no lookups.
-            Some(service) => io.names.add("0.0.0.0", service.index),
-            None => io.names.add(&options.service.host, options.service.port),
+            Some(service) => io.dns_cache.add("0.0.0.0", service.index),
+            None => io.dns_cache.add(&options.service.host, options.service.port),
         };
         Self::new(key, endpoint, service, options, name)
     }
@@ -144,12 +144,12 @@ impl Backend {
             retry_for,
             headers: (!options.headers.is_empty()).then(|| Box::new(options.headers.clone())),
             unreachable: false,
-            findings: Findings::default(),
+            diagnostics: Diagnostics::default(),
         }
     }
 
     /// Returns this backend with new options, unless its connections are invalid for them.
-    pub(super) fn updated(&self, options: &BackendOptions, name: String) -> Option<Self> {
+    pub(super) fn with_options(&self, options: &BackendOptions, name: String) -> Option<Self> {
         let new = Self::new(self.key, &self.endpoint, self.service, options, name);
         let transport = |it: &Self| (it.transport, it.in_process, it.protocol);
         let is_compatible = self.name == new.name && transport(self) == transport(&new);
@@ -159,7 +159,7 @@ impl Backend {
     /// Returns the transport to use if a request with these headers goes to the service over
     /// HTTP/2. Upgrades and requests with connection-bound authentication always use HTTP/1,
     /// because they need a dedicated connection.
-    pub(super) fn http2(&self, fields: &Fields, upgrade: bool) -> Option<Transport> {
+    pub(super) fn http2_transport(&self, fields: &Fields, upgrade: bool) -> Option<Transport> {
         let alone = upgrade || fields.get(rules::CONNECTION_ID_HEADER).is_some();
         let transport = match self.protocol {
             Protocol::Http2(transport) => Some(transport),
@@ -183,4 +183,4 @@ impl Backend {
 }
 
 /// The invariant that makes the lookup of a stored key succeed.
-pub(super) const OUTLIVES: &str = "a backend outlives its connections and calls";
+pub(super) const KEY_INVARIANT: &str = "a backend outlives its connections and calls";

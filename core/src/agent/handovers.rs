@@ -15,20 +15,23 @@ pub(super) struct Handovers(SortedMap<ListenerId, Vec<Handover>>);
 
 #[derive(Debug)]
 struct Handover {
-    old: ListenerKey,
+    predecessor: ListenerKey,
     /// The latest time at which the listener starts draining.
-    until: Instant,
+    drain_deadline: Instant,
 }
 
 impl Handovers {
-    pub(super) fn begin(&mut self, io: &mut Io, old: ListenerKey, successor: ListenerId) {
-        self.0.entry(successor).or_default().push(Handover { old, until: io.now() + WAIT_MAX });
+    pub(super) fn begin(&mut self, io: &mut Io, predecessor: ListenerKey, successor: ListenerId) {
+        self.0
+            .entry(successor)
+            .or_default()
+            .push(Handover { predecessor, drain_deadline: io.now() + WAIT_MAX });
         io.timers.schedule(Timer::Handovers, Some(io.now() + CHECK_INTERVAL));
     }
 
     /// Iterates over the listeners that still serve in place of the listener `id`.
     pub(super) fn predecessors(&self, id: ListenerId) -> impl Iterator<Item = ListenerKey> {
-        self.0.get(&id).into_iter().flatten().map(|handover| handover.old)
+        self.0.get(&id).into_iter().flatten().map(|handover| handover.predecessor)
     }
 
     /// Removes and returns the listeners that must start draining now.
@@ -42,12 +45,12 @@ impl Handovers {
         let is_due = |successor, handover: &mut Handover| {
             let Some(successor) = listeners.key_of(successor) else { return true };
             if tunnels.is_online(successor) {
-                handover.until = handover.until.min(now + OVERLAP);
+                handover.drain_deadline = handover.drain_deadline.min(now + OVERLAP);
             }
-            handover.until <= now || !tunnels.is_online(handover.old)
+            handover.drain_deadline <= now || !tunnels.is_online(handover.predecessor)
         };
         self.0.retain(|id, all| {
-            due.extend(all.extract_if(.., |it| is_due(*id, it)).map(|it| it.old));
+            due.extend(all.extract_if(.., |it| is_due(*id, it)).map(|it| it.predecessor));
             !all.is_empty()
         });
         io.timers.schedule(Timer::Handovers, (!self.0.is_empty()).then(|| now + CHECK_INTERVAL));
@@ -63,7 +66,7 @@ impl Handovers {
     ) -> impl Iterator<Item = ListenerKey> {
         self.0.iter().flat_map(|(id, all)| {
             let offline = listeners.key_of(*id).filter(|key| !tunnels.is_online(*key));
-            all.iter().map(move |handover| offline.unwrap_or(handover.old))
+            all.iter().map(move |handover| offline.unwrap_or(handover.predecessor))
         })
     }
 }

@@ -28,7 +28,7 @@ pub struct HeaderRule {
 impl HeaderRules {
     /// Returns these rules, and those of `parent` that are for other names.
     #[must_use]
-    pub fn inheriting(&self, parent: &Self) -> Self {
+    pub fn merged_with_parent(&self, parent: &Self) -> Self {
         let merge = |own: &[HeaderRule], parent: &[HeaderRule]| {
             let is_kept = |rule: &&HeaderRule| !own.iter().any(|it| it.is_for(&rule.name));
             parent.iter().filter(is_kept).chain(own).cloned().collect()
@@ -45,7 +45,7 @@ impl HeaderRules {
     }
 
     /// Returns `true` if a rule sends the service a value for the header `name`.
-    pub fn sends(&self, name: &str) -> bool {
+    pub fn sets_request_header(&self, name: &str) -> bool {
         self.request.iter().any(|rule| rule.is_for(name) && !rule.value.is_empty())
     }
 

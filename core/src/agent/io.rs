@@ -2,11 +2,11 @@
 
 use super::backends::BackendKey;
 use super::calls::CallId;
+use super::dns_cache::{DnsCache, LookupOutcome, NameId, Waiter};
 use super::in_process::InProcess;
 use super::listeners::ListenerKey;
 use super::message::Message;
-use super::names::{Answer, NameId, Names, Waiter};
-use super::tunnels::Slot;
+use super::tunnels::RegistrationId;
 use crate::basics::id::{ConnId, ConnIds, ConnMap, Side};
 use crate::basics::limits::Limits;
 use crate::basics::machine::next_action;
@@ -26,7 +26,7 @@ pub(super) struct Io {
     pub(super) clock: Monotonic,
     pub(super) limits: Arc<Limits>,
     pub(super) rng: Rng,
-    pub(super) names: Names,
+    pub(super) dns_cache: DnsCache,
     pub(super) timers: TimerQueue<Timer>,
     pub(super) events: Events,
     /// The inspector's loopback port, if there is an inspector.
@@ -44,10 +44,10 @@ pub(super) struct Io {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Timer {
     Conn(ConnId),
-    Registration(Slot),
-    Name(NameId),
+    Registration(RegistrationId),
+    Dns(NameId),
     /// The next attempt to connect for the calls that wait for a backend's service.
-    Held(BackendKey),
+    ServiceRetry(BackendKey),
     /// Queued registrations can dial again after a proxy authentication backoff.
     Dials,
     Shortcuts,
@@ -56,7 +56,7 @@ pub(super) enum Timer {
     /// The timeout of the oldest password check.
     Passwords,
     /// The next check whether private links have expired.
-    Links,
+    LinkExpiry,
     /// The end of the wait for the public URL of a listener's private link.
     LinkUrl(ListenerKey),
     /// The longest wait of an early response for the rest of its request.
@@ -66,12 +66,12 @@ pub(super) enum Timer {
     /// The start or the timeout of a listener's health check.
     Health(ListenerKey),
     /// The grace period of a removed listener, or of the whole agent.
-    Grace(Option<ListenerKey>),
+    GracePeriod(Option<ListenerKey>),
 }
 
 /// Something that happened to a connection, other than the transfer of bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Change {
+pub(super) enum ConnectionEvent {
     /// The connection has been established, including any TLS or proxy handshake.
     Connected,
     /// The dial or the connection failed, and the driver has closed the socket.
@@ -91,9 +91,9 @@ struct Socket {
     /// Whether the connection is in the agent's queue of connections to poll.
     queued: bool,
     /// The earliest deadline scheduled for the connection in the agent's timer queue.
-    wanted: Option<Instant>,
+    scheduled_deadline: Option<Instant>,
     /// The I/O error, if the connection failed. The driver has then already closed the socket.
-    lost: Option<Fault>,
+    error: Option<Fault>,
     /// Whether the connection is plain TCP, and so is ready without a TLS or proxy handshake.
     plain: bool,
     /// The address that was dialed.
@@ -142,7 +142,7 @@ impl Io {
     pub(super) fn new(now: Instant, mut rng: Rng, limits: Arc<Limits>) -> Self {
         Self {
             clock: Monotonic::starting_at(now),
-            names: Names::new(rng.next_u64(), limits.dial_timeout),
+            dns_cache: DnsCache::new(rng.next_u64(), limits.dial_timeout),
             limits,
             rng,
             timers: TimerQueue::new(),
@@ -194,42 +194,42 @@ impl Io {
     /// Returns `true` if the addresses of `name` are cached. Otherwise `waiter` is resumed when a
     /// DNS lookup completes.
     pub(super) fn resolve(&mut self, name: NameId, waiter: Waiter) -> bool {
-        self.touch(name);
-        if self.names.is_cached(name) {
+        self.touch_name(name);
+        if self.dns_cache.is_cached(name) {
             return true;
         }
-        let lookup = self.names.wait(self.now(), name, waiter);
+        let lookup = self.dns_cache.add_waiter(self.now(), name, waiter);
         self.actions.extend(lookup);
-        self.schedule(name);
+        self.schedule_name_timer(name);
         false
     }
 
     /// Records a use of `name`, so that its addresses are kept up to date.
     #[inline]
-    pub(super) fn touch(&mut self, name: NameId) {
-        if let Some(lookup) = self.names.touch(self.now(), name) {
+    pub(super) fn touch_name(&mut self, name: NameId) {
+        if let Some(lookup) = self.dns_cache.touch(self.now(), name) {
             self.actions.push_back(lookup);
-            self.schedule(name);
+            self.schedule_name_timer(name);
         }
     }
 
     /// Handles the timer of `name`.
-    pub(super) fn tick_name(&mut self, name: NameId) -> Option<Answer> {
-        let lookup = self.names.refresh(self.now(), name);
+    pub(super) fn tick_name(&mut self, name: NameId) -> Option<LookupOutcome> {
+        let lookup = self.dns_cache.refresh(self.now(), name);
         self.actions.extend(lookup);
-        let answer = self.names.expire(self.now(), name);
-        self.schedule(name);
+        let answer = self.dns_cache.expire(self.now(), name);
+        self.schedule_name_timer(name);
         answer
     }
 
     /// Sets the timer of `name`.
-    pub(super) fn schedule(&mut self, name: NameId) {
-        self.timers.forget(Timer::Name(name));
-        self.timers.schedule(Timer::Name(name), self.names.deadline(name));
+    pub(super) fn schedule_name_timer(&mut self, name: NameId) {
+        self.timers.forget(Timer::Dns(name));
+        self.timers.schedule(Timer::Dns(name), self.dns_cache.deadline(name));
     }
 
     /// Marks the connections to any of `addresses` as outdated, and returns them.
-    pub(super) fn outdate(&mut self, addresses: &[SocketAddr]) -> Vec<ConnId> {
+    pub(super) fn mark_outdated(&mut self, addresses: &[SocketAddr]) -> Vec<ConnId> {
         let mut conns = if addresses.is_empty() { Vec::new() } else { self.conns() };
         conns.retain(|conn| {
             let socket = self.sockets.get_mut(*conn).filter(|one| addresses.contains(&one.peer));
@@ -254,7 +254,7 @@ impl Io {
     }
 
     /// Allocates the ID for a connection, which must then be passed to [`dial`](Self::dial).
-    pub(super) fn issue(&mut self) -> ConnId {
+    pub(super) fn allocate_id(&mut self) -> ConnId {
         self.ids.issue()
     }
 
@@ -265,8 +265,8 @@ impl Io {
         let socket = Socket {
             interest,
             queued: false,
-            wanted: None,
-            lost: None,
+            scheduled_deadline: None,
+            error: None,
             plain,
             peer: to,
             service: None,
@@ -274,7 +274,7 @@ impl Io {
         };
         self.sockets.insert(conn, socket);
         self.actions.push_back(Action::Dial { conn, to, wire: transport });
-        self.mark(conn);
+        self.mark_dirty(conn);
         self.now() + self.limits.dial_timeout
     }
 
@@ -301,7 +301,7 @@ impl Io {
 
     /// Returns the path of the Unix socket to which `conn` leads, if any.
     pub(super) fn socket_path(&self, conn: ConnId) -> Option<&str> {
-        self.names.socket_path(self.sockets.get(conn)?.service?.0)
+        self.dns_cache.socket_path(self.sockets.get(conn)?.service?.0)
     }
 
     /// Forgets a connection, and asks the driver to close its socket unless the socket has already
@@ -310,7 +310,7 @@ impl Io {
     pub(super) fn close(&mut self, conn: ConnId, idle: bool, cut: bool) -> Option<Fault> {
         let socket = self.sockets.remove(conn);
         debug_assert!(socket.is_some(), "{conn:?} is closed twice");
-        let lost = socket?.lost;
+        let lost = socket?.error;
         self.timers.forget(Timer::Conn(conn));
         self.ids.release(conn);
         if lost.is_none() {
@@ -322,8 +322,8 @@ impl Io {
 
     /// Closes a socket, but keeps its ID and timer until [`close`](Self::close).
     pub(super) fn close_socket(&mut self, conn: ConnId, cut: bool) {
-        if let Some(socket) = self.sockets.get_mut(conn).filter(|socket| socket.lost.is_none()) {
-            socket.lost = Some(Fault::Other);
+        if let Some(socket) = self.sockets.get_mut(conn).filter(|socket| socket.error.is_none()) {
+            socket.error = Some(Fault::Other);
             host::close(conn, cut, &mut self.actions);
         }
     }
@@ -331,7 +331,7 @@ impl Io {
     /// Records that the driver has closed a socket after an I/O error.
     pub(super) fn set_lost(&mut self, conn: ConnId, fault: Fault) {
         if let Some(socket) = self.sockets.get_mut(conn) {
-            socket.lost = Some(fault);
+            socket.error = Some(fault);
         }
     }
 
@@ -345,7 +345,7 @@ impl Io {
     }
 
     /// Queues `conn` so that its state machine is polled before the end of the current step.
-    pub(super) fn mark(&mut self, conn: ConnId) {
+    pub(super) fn mark_dirty(&mut self, conn: ConnId) {
         if let Some(socket) = self.sockets.get_mut(conn)
             && !core::mem::replace(&mut socket.queued, true)
         {
@@ -376,26 +376,26 @@ impl Io {
         if let Some(socket) = self.sockets.get_mut(conn) {
             socket.interest.update(conn, state.outbox(), state.read_capacity(), &mut self.actions);
         }
-        self.mark(conn);
+        self.mark_dirty(conn);
     }
 
     /// Handles a connection's timer, and returns the result of [`Connection::tick`].
     pub(super) fn tick(&mut self, conn: ConnId, state: &mut dyn Connection) -> bool {
         if let Some(socket) = self.sockets.get_mut(conn) {
-            socket.wanted = None;
+            socket.scheduled_deadline = None;
         }
-        self.mark(conn);
+        self.mark_dirty(conn);
         state.tick(self.now())
     }
 
     /// Asks the driver to start writing to or resume reading from `conn` as needed, and schedules
     /// the connection's next deadline. Does nothing if the connection has been closed.
-    pub(super) fn settle(&mut self, conn: ConnId, state: Option<&impl Connection>) {
+    pub(super) fn sync_interest(&mut self, conn: ConnId, state: Option<&impl Connection>) {
         let Some((socket, state)) = self.sockets.get_mut(conn).zip(state) else { return };
         socket.interest.update(conn, state.outbox(), state.read_capacity(), &mut self.actions);
         let deadline = state.deadline();
-        if deadline.is_some_and(|at| socket.wanted.is_none_or(|wanted| at < wanted)) {
-            socket.wanted = deadline;
+        if deadline.is_some_and(|at| socket.scheduled_deadline.is_none_or(|wanted| at < wanted)) {
+            socket.scheduled_deadline = deadline;
             self.timers.schedule(Timer::Conn(conn), deadline);
         }
     }

@@ -26,7 +26,7 @@ impl LinkExpiry {
         let Some(link) = listener.link() else { return self.remove(key) };
         let expires = link.expires();
         self.0.entry(key).or_insert(Entry { expires, has_expired: false }).expires = expires;
-        io.timers.schedule(Timer::Links, Some(io.now()));
+        io.timers.schedule(Timer::LinkExpiry, Some(io.now()));
     }
 
     pub(super) fn remove(&mut self, key: ListenerKey) {
@@ -42,7 +42,7 @@ impl LinkExpiry {
             let had_expired = mem::replace(&mut entry.has_expired, left == 0);
             if left > 0 {
                 let wait = Duration::from_secs(left).min(WAIT_MAX);
-                io.timers.schedule(Timer::Links, Some(io.now() + wait));
+                io.timers.schedule(Timer::LinkExpiry, Some(io.now() + wait));
             } else if !had_expired {
                 expired.push(*key);
             }

@@ -1,6 +1,6 @@
 //! The listeners of an agent, each of which maps an endpoint to local services.
 
-use super::backends::{Backend, BackendKey, BackendKeys, OUTLIVES};
+use super::backends::{Backend, BackendKey, BackendKeys, KEY_INVARIANT};
 use super::io::Io;
 use super::message::ListenerId;
 use super::options::{ListenerOptions, RouteOptions, TcpOptions};
@@ -121,7 +121,7 @@ impl Listeners {
             return None;
         }
         let key = ListenerKey(self.keys.issue());
-        let backend_key = self.backend_keys.issue(key);
+        let backend_key = self.backend_keys.allocate(key);
         let backend = Backend::open(
             io,
             backend_key,
@@ -138,11 +138,12 @@ impl Listeners {
     /// nothing, if they need a new listener.
     pub(super) fn update(&mut self, key: ListenerKey, options: &ListenerOptions) -> bool {
         let old = self.all.at_mut(key);
-        let Some(backend) = old.backend.updated(&options.backend(), options.service_name()) else {
+        let Some(backend) = old.backend.with_options(&options.backend(), options.service_name())
+        else {
             return false;
         };
         let new = Listener::new(backend, options.clone());
-        let is_compatible = old.can_become(&new);
+        let is_compatible = old.can_update_to(&new);
         if is_compatible {
             let (public_url, routes) = (old.public_url.take(), core::mem::take(&mut old.routes));
             *old = Listener { routes, public_url, ..new };
@@ -158,7 +159,7 @@ impl Listeners {
         routes: &[RouteOptions],
     ) -> Vec<BackendKey> {
         let Listener { endpoint, routes: own, backend, .. } = self.all.at_mut(key);
-        backend.findings.role =
+        backend.diagnostics.role =
             if routes.is_empty() { ServiceRole::Only } else { ServiceRole::Main };
         own.set(io, &mut self.backend_keys, (key, &*endpoint), routes)
     }
@@ -212,7 +213,7 @@ impl Listeners {
         if listener.backend.key == key {
             return &listener.backend;
         }
-        listener.routes.find(key).expect(OUTLIVES)
+        listener.routes.find(key).expect(KEY_INVARIANT)
     }
 
     /// Returns `true` if a backend belongs to a path route.
@@ -230,13 +231,13 @@ impl Listeners {
     ) -> Option<&Backend> {
         let listeners = self.ids.values().map(|key| self.get(*key));
         listeners.filter(|it| it.endpoint == *endpoint && it.tcp.is_none()).find_map(|listener| {
-            let taken = listener.routes.taken_by(head).into_iter();
+            let taken = listener.routes.backend_that_served(head).into_iter();
             taken.chain(listener.backends()).find(|backend| backend.name == service)
         })
     }
 
     /// Adds the state of the listeners' services to `status`, except for `uncounted`.
-    pub(super) fn count(&self, status: &mut Status, uncounted: &SortedSet<ListenerKey>) {
+    pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &SortedSet<ListenerKey>) {
         for key in self.all.keys().into_iter().filter(|key| !uncounted.contains(key)) {
             status.unreachable += self.get(key).backends().filter(|it| it.unreachable).count();
         }
@@ -293,7 +294,7 @@ impl Listeners {
         if listener.backend.key == key {
             return &mut listener.backend;
         }
-        listener.routes.find_mut(key).expect(OUTLIVES)
+        listener.routes.find_mut(key).expect(KEY_INVARIANT)
     }
 
     fn release_keys(&mut self, backends: Vec<Backend>) -> Vec<Backend> {
@@ -324,7 +325,7 @@ impl Listener {
     }
 
     /// Returns whether this listener's tunnels and calls are valid for `new`.
-    fn can_become(&self, new: &Self) -> bool {
+    fn can_update_to(&self, new: &Self) -> bool {
         let open = Rule::new((&self.endpoint).into(), Authentication::Public);
         let [before, after] = [self, new].map(|it| it.rule.as_deref().unwrap_or(&open));
         // Any other difference is in a key that cannot be checked again for a call in flight.

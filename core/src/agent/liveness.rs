@@ -11,18 +11,18 @@ type Tunnel = tunnel::Machine<CallId>;
 /// Watches for a response to the pings of one tunnel. An idle tunnel needs no timer or extra ping.
 #[derive(Default, Debug)]
 pub(super) struct Liveness {
-    timer: Option<(Instant, Step)>,
+    timer: Option<(Instant, TimeoutAction)>,
     /// The number of calls that the tunnel had accepted when data last arrived.
     calls: u64,
     /// The number of extra pings that may still follow the last call.
-    probes: u8,
+    extra_pings_remaining: u8,
     is_stalled: bool,
     change: Option<Change>,
 }
 
 /// What happens if no data arrives before the timer fires.
 #[derive(Clone, Copy, Debug)]
-enum Step {
+enum TimeoutAction {
     Probe,
     Report(Change),
 }
@@ -33,7 +33,7 @@ pub(super) enum Change {
     /// A ping is unanswered, which congestion can also cause.
     Stalled,
     /// A ping is unanswered after sleep or a route change.
-    Stranded,
+    StalledAfterNetworkChange,
     /// Data has arrived after one of the other changes.
     Recovered,
 }
@@ -43,15 +43,16 @@ impl Liveness {
     pub(super) fn on_received(&mut self, now: Instant, tunnel: &Tunnel) {
         let calls = tunnel.rpc().calls_accepted();
         if calls != self.calls && tunnel.rpc().has_default_heartbeat() {
-            (self.calls, self.probes) = (calls, PROBES);
+            (self.calls, self.extra_pings_remaining) = (calls, EXTRA_PINGS);
         }
-        if matches!(self.timer, Some((_, Step::Report(Change::Stranded))))
+        if matches!(self.timer, Some((_, TimeoutAction::Report(Change::StalledAfterNetworkChange))))
             && tunnel.rpc().awaits_pong()
         {
             // The data may have been in the socket since before the network changed.
             self.await_pong(now, tunnel);
         } else {
-            self.timer = (self.probes > 0).then(|| (now + PROBE_DELAY, Step::Probe));
+            self.timer =
+                (self.extra_pings_remaining > 0).then(|| (now + PROBE_DELAY, TimeoutAction::Probe));
         }
         if core::mem::take(&mut self.is_stalled) {
             self.change = Some(Change::Recovered);
@@ -67,22 +68,24 @@ impl Liveness {
     #[cold]
     fn await_pong(&mut self, now: Instant, tunnel: &Tunnel) {
         let rtt = tunnel.rpc().min_rtt().unwrap_or_default();
-        let due = now + STRANDED_TIMEOUT + rtt.saturating_mul(2);
-        self.timer = Some((due, Step::Report(Change::Stranded)));
+        let due = now + NETWORK_CHANGE_TIMEOUT + rtt.saturating_mul(2);
+        self.timer = Some((due, TimeoutAction::Report(Change::StalledAfterNetworkChange)));
     }
 
     /// Fires the timer. Call this after each tick of the tunnel, which may have sent a ping.
     pub(super) fn tick(&mut self, now: Instant, tunnel: &mut Tunnel) {
         let mut is_in_use = tunnel.calls() > 0;
         match self.timer.take_if(|(due, _)| *due <= now) {
-            Some((_, Step::Probe)) => {
-                self.probes -= 1;
+            Some((_, TimeoutAction::Probe)) => {
+                self.extra_pings_remaining -= 1;
                 is_in_use = true;
                 tunnel.handle(now, tunnel::Input::Rpc(rpc::Input::Ping));
             }
             // This process was not running, so the response may be waiting in the socket.
-            Some((due, step)) if now.since(due) > LATE => self.timer = Some((now + LATE, step)),
-            Some((_, Step::Report(change))) => {
+            Some((due, step)) if now.since(due) > SUSPEND_THRESHOLD => {
+                self.timer = Some((now + SUSPEND_THRESHOLD, step))
+            }
+            Some((_, TimeoutAction::Report(change))) => {
                 (self.is_stalled, self.change) = (true, Some(change));
             }
             None => {}
@@ -90,7 +93,7 @@ impl Liveness {
         let rpc = tunnel.rpc();
         if is_in_use && rpc.awaits_pong() && rpc.has_default_heartbeat() && !self.is_stalled {
             let due = now + STALL_TIMEOUT + rpc.latest_rtt().saturating_mul(2);
-            self.timer.get_or_insert((due, Step::Report(Change::Stalled)));
+            self.timer.get_or_insert((due, TimeoutAction::Report(Change::Stalled)));
         }
     }
 
@@ -109,12 +112,12 @@ impl Liveness {
 
 /// The number of extra pings after a call. If a NAT gets a new address, the agent sees only that
 /// calls stop arriving.
-const PROBES: u8 = 2;
+const EXTRA_PINGS: u8 = 2;
 /// The silence that precedes each extra ping.
 const PROBE_DELAY: Duration = Duration::from_millis(1_500);
 /// How long a ping may take beyond two round trips. It allows for three TCP retransmissions.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The same limit after sleep or a route change.
-const STRANDED_TIMEOUT: Duration = Duration::from_millis(500);
+const NETWORK_CHANGE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The delay of a timer from which the process counts as having been suspended.
-pub(super) const LATE: Duration = Duration::from_millis(250);
+pub(super) const SUSPEND_THRESHOLD: Duration = Duration::from_millis(250);

@@ -7,29 +7,29 @@
 //! | `Shortcuts` | direct tunnels to entry nodes | `Tunnels` |
 //! | `Handovers` | replaced listeners that still serve | `Tunnels`, `Listeners` |
 //! | `Tunnels` | keeping each listener online | `Uplinks` |
-//! | `Services` | connections to services, and which call uses which | `Callers` |
-//! | `Calls`, through `Callers` | requests in flight, and their responses | `Uplinks`, `Listeners` |
-//! | `Health` | health checks of the services | `Uplinks`, `Listeners` |
+//! | `Services` | connections to services, and which call uses which | `CallContext` |
+//! | `Calls`, through `CallContext` | calls in flight | `Uplinks`, `Listeners` |
+//! | `HealthChecker` | health checks of the services | `Uplinks`, `Listeners` |
 //! | `Uplinks` | connections to the server | |
 //! | `Listeners` | each listener's configuration and backends | |
 //! | `Io` | time, sockets, DNS and actions, for all parts | |
 
 mod reload;
 
-use super::calls::{CallId, Callers, Calls, replay};
+use super::calls::{CallContext, CallId, Calls, replay};
+use super::dns_cache::{LookupOutcome, Waiter};
 use super::handovers::Handovers;
-use super::health::{self, Health};
-use super::io::{Change, Connection, Io, Timer};
+use super::health::{self, HealthChecker};
+use super::io::{Connection, ConnectionEvent, Io, Timer};
 use super::link_expiry::LinkExpiry;
 use super::listeners::{ListenerKey, Listeners};
 use super::message::{ListenerId, Message};
-use super::names::{Answer, Waiter};
 use super::options::Options;
 use super::services::Services;
 use super::settings::SettingsError;
 use super::shortcuts::Shortcuts;
 use super::status::Status;
-use super::tunnels::{Slot, Tunnels};
+use super::tunnels::{RegistrationId, Tunnels};
 use super::uplinks::{UplinkEvent, Uplinks};
 use crate::basics::id::{ConnId, WorkerId};
 use crate::basics::limits::Limits;
@@ -57,13 +57,13 @@ pub struct Agent {
     shortcuts: Shortcuts,
     calls: Calls,
     services: Services,
-    health: Health,
+    health: HealthChecker,
     handovers: Handovers,
-    links: LinkExpiry,
+    link_expiry: LinkExpiry,
     phase: Phase,
     /// Removed listeners whose tunnels are still draining.
-    removed: Vec<ListenerKey>,
-    grace: Duration,
+    removed_listeners: Vec<ListenerKey>,
+    grace_period: Duration,
     /// Whether the grace period of a shutdown has ended.
     grace_expired: bool,
     keep_running: bool,
@@ -75,7 +75,7 @@ pub struct Agent {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Phase {
     /// The agent has not been polled yet.
-    Fresh,
+    NotStarted,
     Running,
     /// The agent is shutting down gracefully, and has aborted this many calls.
     Draining(usize),
@@ -90,7 +90,7 @@ impl Agent {
         seed: Seed,
         limits: Arc<Limits>,
     ) -> Result<Self, SettingsError> {
-        options.check()?;
+        options.validate()?;
         let mut io = Io::new(now, seed.fork("agent").into_rng(), limits);
         io.inspector = options.capture.map(|capture| capture.port);
         let mut agent = Self {
@@ -99,13 +99,13 @@ impl Agent {
             shortcuts: Shortcuts::default(),
             calls: Calls::new(&options),
             services: Services::new(&io.limits, &options),
-            health: Health::new(&io.limits),
+            health: HealthChecker::new(&io.limits),
             io,
             handovers: Handovers::default(),
-            links: LinkExpiry::default(),
-            phase: Phase::Fresh,
-            removed: Vec::new(),
-            grace: options.grace,
+            link_expiry: LinkExpiry::default(),
+            phase: Phase::NotStarted,
+            removed_listeners: Vec::new(),
+            grace_period: options.grace_period,
             grace_expired: false,
             keep_running: options.keep_running,
             worker: options.worker,
@@ -144,10 +144,10 @@ impl Agent {
                 let calls = self.calls.passwords.complete(result);
                 self.resume_calls(calls, result.decision());
             }
-            Message::StatusRequest => self.report(false),
+            Message::StatusRequest => self.report_status(false),
             Message::CaptureAck => self.calls.recorder.iter_mut().for_each(|it| it.acknowledge()),
             Message::Replay(request) => {
-                self.serve(|services, cx| replay::start(services, cx, *request));
+                self.with_call_context(|services, cx| replay::start(services, cx, *request));
             }
             Message::CheckPassword(_)
             | Message::Status(..)
@@ -159,20 +159,21 @@ impl Agent {
     }
 
     /// Sends the agent's status to the admin port, if there is one.
-    fn report(&mut self, finished: bool) {
+    fn report_status(&mut self, finished: bool) {
         let Some(worker) = self.worker else { return };
         let mut status = Box::new(Status {
             finished,
             draining: matches!(self.phase, Phase::Draining(_)),
             paused: self.tunnels.uplinks.is_paused(),
-            unhealthy: self.tunnels.uplinks.unhealthy(),
+            unhealthy: self.tunnels.uplinks.unhealthy_count(),
             ..Status::default()
         });
         let redundant = self.handovers.redundant(&self.listeners, &self.tunnels);
-        let uncounted: SortedSet<_> = redundant.chain(self.removed.iter().copied()).collect();
-        self.tunnels.count(&mut status, &uncounted);
-        self.listeners.count(&mut status, &uncounted);
-        self.calls.count(&mut status);
+        let uncounted: SortedSet<_> =
+            redundant.chain(self.removed_listeners.iter().copied()).collect();
+        self.tunnels.add_to_status(&mut status, &uncounted);
+        self.listeners.add_to_status(&mut status, &uncounted);
+        self.calls.add_to_status(&mut status);
         self.io.push(Action::Letter { to: Address::Node, letter: Message::Status(worker, status) });
     }
 
@@ -180,9 +181,9 @@ impl Agent {
     fn resume_calls(&mut self, calls: Vec<CallId>, decision: Result<(), Reason>) {
         self.io.timers.forget(Timer::Passwords);
         self.io.timers.schedule(Timer::Passwords, self.calls.passwords.deadline());
-        self.serve(|services, cx| {
+        self.with_call_context(|services, cx| {
             for call in calls {
-                if let Some(call) = cx.password_decided(call, decision) {
+                if let Some(call) = cx.on_password_checked(call, decision) {
                     services.connect(cx, call);
                 }
             }
@@ -191,33 +192,35 @@ impl Agent {
 
     /// Starts a graceful shutdown: stops dialing and asks the server to send no new calls.
     fn drain(&mut self) {
-        if matches!(self.phase, Phase::Fresh | Phase::Running) {
+        if matches!(self.phase, Phase::NotStarted | Phase::Running) {
             self.phase = Phase::Draining(0);
-            self.io.timers.schedule(Timer::Grace(None), Some(self.io.now() + self.grace));
+            self.io
+                .timers
+                .schedule(Timer::GracePeriod(None), Some(self.io.now() + self.grace_period));
             self.io.log(LogEvent::Draining { calls: self.calls.len() });
-            self.serve(|services, cx| services.drain(cx, None));
+            self.with_call_context(|services, cx| services.drain(cx, None));
             self.tunnels.stop(&mut self.io, &self.tunnels.listeners());
         }
     }
 
     /// Closes any remaining connections and emits `Action::Done`.
-    fn end(&mut self) {
-        self.check(Health::clear);
-        self.serve(|services, cx| replay::abort_all(services, cx, None));
+    fn finish_shutdown(&mut self) {
+        self.with_health_context(HealthChecker::clear);
+        self.with_call_context(|services, cx| replay::abort_all(services, cx, None));
         for conn in self.io.conns() {
             self.services.close(&mut self.io, conn);
         }
         if let Phase::Draining(cut) = self.phase {
             self.io.log(LogEvent::Drained { cut });
         }
-        self.report(true);
+        self.report_status(true);
         self.io.push(Action::Done);
         self.phase = Phase::Done;
     }
 
     /// Polls the queued connections until none has pending actions.
     fn run(&mut self) {
-        if self.phase == Phase::Fresh {
+        if self.phase == Phase::NotStarted {
             self.phase = Phase::Running;
             for key in self.tunnels.listeners() {
                 self.tunnels.start(&mut self.io, key);
@@ -229,14 +232,14 @@ impl Agent {
                 Some(conn) => match self.tunnels.uplinks.registration(conn) {
                     Some(at) => {
                         self.poll_uplink(conn, at);
-                        self.io.settle(conn, self.tunnels.uplinks.get(conn));
+                        self.io.sync_interest(conn, self.tunnels.uplinks.get(conn));
                     }
                     None if self.health.connection(conn).is_some() => {
-                        self.check(|health, cx| health.poll(cx, conn));
+                        self.with_health_context(|health, cx| health.poll(cx, conn));
                     }
-                    None => self.serve(|services, cx| services.poll(cx, conn)),
+                    None => self.with_call_context(|services, cx| services.poll(cx, conn)),
                 },
-                None if !self.removed.is_empty() && self.free_removed() => {}
+                None if !self.removed_listeners.is_empty() && self.free_removed() => {}
                 None => break,
             }
         }
@@ -246,49 +249,54 @@ impl Agent {
         let is_kept = self.keep_running && self.phase == Phase::Running;
         let is_finished = self.tunnels.is_finished() && !is_kept;
         if is_finished {
-            self.serve(|services, cx| services.end_resumable(cx, None));
+            self.with_call_context(|services, cx| services.reset_resumable(cx, None));
         }
         // A client has seen its TCP connection end cleanly, so the service must get the last bytes.
         let is_flushing = self.services.has_tcp() && !self.grace_expired;
         if is_finished && !is_flushing {
-            self.end();
+            self.finish_shutdown();
         }
     }
 
     /// Runs an operation that can affect calls, and then reports large bodies to `Tunnels` and
-    /// unanswered connection attempts to `Health`.
-    fn serve(&mut self, operation: impl FnOnce(&mut Services, &mut Callers<'_>)) {
+    /// unanswered connection attempts to `HealthChecker`.
+    fn with_call_context(&mut self, operation: impl FnOnce(&mut Services, &mut CallContext<'_>)) {
         let Self { io, calls, tunnels, listeners, services, .. } = self;
-        operation(services, &mut Callers::new(io, calls, &mut tunnels.uplinks, listeners));
+        operation(services, &mut CallContext::new(io, calls, &mut tunnels.uplinks, listeners));
         while let Some(tunnel) = calls.next_busy_tunnel() {
             tunnels.mark_busy(io, tunnel);
         }
-        while let Some((key, fault)) = self.calls.unanswered.pop() {
-            self.check(|health, cx| health.await_recovery(cx, key, fault));
+        while let Some((key, fault)) = self.calls.unresponsive_listeners.pop() {
+            self.with_health_context(|health, cx| health.await_recovery(cx, key, fault));
         }
     }
 
     /// Runs an operation of the health checks.
-    fn check(&mut self, operation: impl FnOnce(&mut Health, &mut health::Context<'_>)) {
+    fn with_health_context(
+        &mut self,
+        operation: impl FnOnce(&mut HealthChecker, &mut health::Context<'_>),
+    ) {
         let Self { io, tunnels, listeners, health, .. } = self;
         operation(health, &mut health::Context { io, listeners, uplinks: &mut tunnels.uplinks });
     }
 
     /// Handles all pending events of a connection to the server.
     #[expect(clippy::wildcard_enum_match_arm, reason = "`dispatch` handles all other events")]
-    fn poll_uplink(&mut self, conn: ConnId, at: Slot) {
+    fn poll_uplink(&mut self, conn: ConnId, at: RegistrationId) {
         while let Some(event) = self.tunnels.uplinks.poll(&mut self.io, conn) {
             match event {
                 UplinkEvent::Rpc(rpc::Action::Opened { stream, head, end }) => {
-                    self.serve(|services, cx| {
-                        if let Some(call) = cx.begin(conn, at.listener, stream, head, end) {
+                    self.with_call_context(|services, cx| {
+                        if let Some(call) = cx.on_new_call(conn, at.listener, stream, head, end) {
                             services.connect(cx, call);
                         }
                     });
                 }
                 UplinkEvent::Rpc(rpc::Action::Said { stream, tag, word: stream_event }) => {
                     if let Some(call) = tag.or_else(|| self.calls.find_untagged(stream)) {
-                        self.serve(|services, cx| services.forward(cx, call, stream_event));
+                        self.with_call_context(|services, cx| {
+                            services.forward(cx, call, stream_event)
+                        });
                     }
                 }
                 event => self.dispatch(conn, at, event),
@@ -298,7 +306,7 @@ impl Agent {
     }
 
     /// Passes a change of a connection to the server to the part that dialed the connection.
-    fn dispatch(&mut self, conn: ConnId, at: Slot, event: UplinkEvent) {
+    fn dispatch(&mut self, conn: ConnId, at: RegistrationId, event: UplinkEvent) {
         let Self { io, tunnels, shortcuts, listeners, .. } = self;
         if !shortcuts.handle(io, tunnels, conn, &event) {
             if let UplinkEvent::Rpc(rpc::Action::Urls(urls)) = &event {
@@ -308,7 +316,7 @@ impl Agent {
                 event,
                 UplinkEvent::Unreachable(_) | UplinkEvent::Refused(..) | UplinkEvent::Closed(_)
             ) {
-                tunnels.set_awaited(at, self.services.has_resumable(at.listener));
+                tunnels.set_has_suspended_connections(at, self.services.has_resumable(at.listener));
             }
             tunnels.handle(io, conn, at, event);
         }
@@ -335,33 +343,33 @@ impl Agent {
         }
     }
 
-    fn on_change(&mut self, conn: ConnId, change: Change) {
+    fn on_change(&mut self, conn: ConnId, change: ConnectionEvent) {
         if self.health.connection(conn).is_some() {
-            return self.check(|health, cx| health.on_change(cx, conn, change));
+            return self.with_health_context(|health, cx| health.on_change(cx, conn, change));
         }
         let is_dialing = self.connection(conn).is_some_and(Connection::is_dialing);
         let Some(at) = self.tunnels.uplinks.registration(conn) else {
-            if is_dialing || change != Change::Connected {
-                self.serve(|services, cx| services.on_change(cx, conn, change));
+            if is_dialing || change != ConnectionEvent::Connected {
+                self.with_call_context(|services, cx| services.on_change(cx, conn, change));
             }
-            if change == Change::Connected && self.io.is_outdated(conn) {
-                self.on_change(conn, Change::Expiring);
+            if change == ConnectionEvent::Connected && self.io.is_outdated(conn) {
+                self.on_change(conn, ConnectionEvent::Expiring);
             }
             return;
         };
         let event = match change {
-            Change::Connected if is_dialing => {
+            ConnectionEvent::Connected if is_dialing => {
                 let headers = self.shortcuts.headers(conn);
                 return self.tunnels.on_connected(&mut self.io, conn, at, headers);
             }
-            Change::Connected => None,
-            Change::Lost(fault) => {
+            ConnectionEvent::Connected => None,
+            ConnectionEvent::Lost(fault) => {
                 self.poll_uplink(conn, at);
                 self.tunnels.uplinks.on_lost(&mut self.io, conn, fault)
             }
-            Change::Expiring => Some(UplinkEvent::Replace),
-            Change::Timeout if self.tunnels.extend_attempt(&mut self.io, at, conn) => None,
-            Change::Timeout => self.tunnels.uplinks.on_timeout(&mut self.io, conn),
+            ConnectionEvent::Expiring => Some(UplinkEvent::Replace),
+            ConnectionEvent::Timeout if self.tunnels.extend_attempt(&mut self.io, at, conn) => None,
+            ConnectionEvent::Timeout => self.tunnels.uplinks.on_timeout(&mut self.io, conn),
         };
         if let Some(event) = event {
             self.dispatch(conn, at, event);
@@ -370,23 +378,30 @@ impl Agent {
 
     /// Retires the connections to addresses that a name has lost, and resumes all operations that
     /// waited for its lookup.
-    fn on_resolved(&mut self, Answer { name, waiters, result, removed, outage }: Answer) {
+    fn on_resolved(
+        &mut self,
+        LookupOutcome { name, waiters, result, removed, outage }: LookupOutcome,
+    ) {
         if let Some((host, fault)) = outage {
             self.io.events.push(crate::interface::event::Event::LookupFailed { host, fault });
         }
-        for conn in self.io.outdate(&removed) {
+        for conn in self.io.mark_outdated(&removed) {
             if self.services.connection(conn).is_some_and(|state| !state.is_dialing()) {
-                self.on_change(conn, Change::Expiring);
+                self.on_change(conn, ConnectionEvent::Expiring);
             }
         }
         if name == self.tunnels.server() && result.is_ok() {
-            self.tunnels.follow_server(&mut self.io, !removed.is_empty());
+            self.tunnels.on_server_resolved(&mut self.io, !removed.is_empty());
         }
         for waiter in waiters {
             match waiter {
                 Waiter::Registration(at) => self.tunnels.on_resolved(&mut self.io, at, result),
-                Waiter::Call(id) => self.serve(|services, cx| services.on_resolved(cx, id, result)),
-                Waiter::Health(key) => self.check(|health, cx| health.on_resolved(cx, key, result)),
+                Waiter::Call(id) => {
+                    self.with_call_context(|services, cx| services.on_resolved(cx, id, result))
+                }
+                Waiter::Health(key) => {
+                    self.with_health_context(|health, cx| health.on_resolved(cx, key, result))
+                }
                 Waiter::Shortcuts => self.shortcuts.on_resolved(),
             }
         }
@@ -396,12 +411,12 @@ impl Agent {
         let io = &mut self.io;
         match timer {
             Timer::Registration(at) => self.tunnels.on_timer(io, at),
-            Timer::Name(name) => {
+            Timer::Dns(name) => {
                 if let Some(answer) = io.tick_name(name) {
                     self.on_resolved(answer);
                 }
             }
-            Timer::Held(backend) => self.serve(|services, cx| {
+            Timer::ServiceRetry(backend) => self.with_call_context(|services, cx| {
                 for call in cx.retry_held(backend) {
                     services.connect(cx, call);
                 }
@@ -412,28 +427,30 @@ impl Agent {
                 let due = self.handovers.take_due(io, &self.listeners, &self.tunnels);
                 self.remove_listeners(&due);
             }
-            Timer::Health(key) => self.check(|health, cx| health.on_timer(cx, key)),
+            Timer::Health(key) => self.with_health_context(|health, cx| health.on_timer(cx, key)),
             Timer::Passwords => {
                 let calls = self.calls.passwords.expire(io.now());
                 self.resume_calls(calls, Err(Reason::Overloaded));
             }
             Timer::LinkUrl(key) => self.tunnels.on_link_timer(io, key),
-            Timer::Links => self.expire_links(),
-            Timer::DeferredEnd(call) => self.serve(|_, cx| cx.tick_deferred_end(call)),
+            Timer::LinkExpiry => self.expire_links(),
+            Timer::DeferredEnd(call) => self.with_call_context(|_, cx| cx.tick_deferred_end(call)),
             Timer::Replay(call) => {
-                self.serve(|services, cx| replay::abort(services, cx, call, Reason::Canceled));
+                self.with_call_context(|services, cx| {
+                    replay::abort(services, cx, call, Reason::Canceled)
+                });
             }
-            Timer::Grace(listener) => {
+            Timer::GracePeriod(listener) => {
                 if let (Phase::Draining(cut), None) = (&mut self.phase, listener) {
                     *cut = self.calls.len();
                     self.grace_expired = true;
                 }
-                self.serve(|services, cx| services.end_resumable(cx, listener));
+                self.with_call_context(|services, cx| services.reset_resumable(cx, listener));
                 self.tunnels.uplinks.close_all(&mut self.io, listener, Reason::Draining);
             }
             Timer::Conn(conn) => {
                 if self.connection_mut(conn).is_some_and(|(io, state)| io.tick(conn, state)) {
-                    self.on_change(conn, Change::Timeout);
+                    self.on_change(conn, ConnectionEvent::Timeout);
                 }
             }
         }
@@ -459,19 +476,19 @@ impl Machine for Agent {
             // A connection that uses TLS or a proxy is not ready until `Input::Negotiated`.
             Input::Connected { conn, .. } if !self.io.is_plain(conn) => {}
             Input::Connected { conn, .. } | Input::Negotiated { conn, .. } => {
-                self.on_change(conn, Change::Connected);
+                self.on_change(conn, ConnectionEvent::Connected);
             }
             Input::Unreachable { conn, fault } | Input::Lost { conn, fault } => {
-                self.on_change(conn, Change::Lost(fault));
+                self.on_change(conn, ConnectionEvent::Lost(fault));
             }
             Input::Received { conn, bytes } => self.feed(conn, Event::Received(bytes)),
             Input::Eof { conn } => self.feed(conn, Event::Eof),
             Input::Truncated { conn } => self.feed(conn, Event::Truncated),
             Input::Sent { conn, count } => self.feed(conn, Event::Sent(count)),
-            Input::Expiring { conn } => self.on_change(conn, Change::Expiring),
+            Input::Expiring { conn } => self.on_change(conn, ConnectionEvent::Expiring),
             Input::Resolved { ask, result } => {
-                if let Some(answer) = self.io.names.answered(now, ask, result) {
-                    self.io.schedule(answer.name);
+                if let Some(answer) = self.io.dns_cache.on_resolved(now, ask, result) {
+                    self.io.schedule_name_timer(answer.name);
                     self.on_resolved(answer);
                 }
             }
@@ -484,7 +501,7 @@ impl Machine for Agent {
 
     fn tick(&mut self, now: Instant) {
         let now = self.io.clock.advance(now);
-        if matches!(self.phase, Phase::Fresh | Phase::Done) {
+        if matches!(self.phase, Phase::NotStarted | Phase::Done) {
             return;
         }
         while let Some(timer) = self.io.timers.pop(now) {
@@ -503,7 +520,7 @@ impl Machine for Agent {
 
     fn deadline(&self) -> Option<Instant> {
         match self.phase {
-            Phase::Fresh | Phase::Done => None,
+            Phase::NotStarted | Phase::Done => None,
             Phase::Running | Phase::Draining(_) => self.io.timers.deadline(),
         }
     }
@@ -553,7 +570,7 @@ impl Host for Agent {
     }
 
     fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {
-        self.tunnels.uplinks.retired()
+        self.tunnels.uplinks.retired_tunnels()
     }
 
     fn notice(&self, notice: Notice) -> Option<Message> {

@@ -82,7 +82,7 @@ impl Message {
     /// Adds a listener, which starts connecting immediately. The agent ignores the message during a
     /// graceful shutdown, or if the ID is in use. Returns an error if the options are invalid.
     pub fn add_listener(id: ListenerId, options: ListenerOptions) -> Result<Self, SettingsError> {
-        options.check()?;
+        options.validate()?;
         Ok(Self::AddListener(id, Box::new(options)))
     }
 
@@ -93,7 +93,7 @@ impl Message {
         id: ListenerId,
         options: ListenerOptions,
     ) -> Result<Self, SettingsError> {
-        options.check()?;
+        options.validate()?;
         Ok(Self::ReplaceListener(id, Box::new(options)))
     }
 }

@@ -39,7 +39,7 @@ pub struct Options {
     pub token: Option<Token>,
     /// Whether the token can be replaced at runtime. If so, the agent keeps retrying when a token
     /// is rejected.
-    pub fresh_tokens: bool,
+    pub can_refresh_token: bool,
     /// The human-readable identity that the agent sends to the server.
     pub identity: Identity,
     /// A random number that identifies this run of the process in the nodes' history. Without it,
@@ -56,7 +56,7 @@ pub struct Options {
     pub tunnels: usize,
     /// How long a graceful shutdown, or the removal of a listener, waits for calls in flight before
     /// aborting them.
-    pub grace: Duration,
+    pub grace_period: Duration,
     /// How long an HTTP/2 service may ignore a liveness probe before its gRPC streams fail.
     pub unresponsive_timeout: Duration,
     /// How long a TCP connection may be suspended. Zero disables resumption.
@@ -69,7 +69,7 @@ pub struct Options {
     /// Whether an endpoint's agents without a password get no requests while one with a password
     /// serves it. It is enough that one of the two agents sets this.
     #[doc(hidden)]
-    pub password_wins: bool,
+    pub prefer_protected_agents: bool,
     /// Whether to report services that seem to fail because of a listener's settings.
     pub diagnose_services: bool,
     /// Whether to report a 401 or 403 that is not from a node as a proxy error. The released API
@@ -96,14 +96,14 @@ impl Options {
             transport: Transport::Plain,
             proxy: None,
             token: None,
-            fresh_tokens: false,
+            can_refresh_token: false,
             identity,
             authority: None,
             instance: None,
             listeners,
             keep_running: false,
             tunnels: 2,
-            grace: Duration::from_mins(1),
+            grace_period: Duration::from_mins(1),
             unresponsive_timeout: crate::protocols::http2::UNRESPONSIVE_TIMEOUT,
             resume_timeout: crate::protocols::resume::TIMEOUT,
             log_requests: false,
@@ -111,14 +111,14 @@ impl Options {
             diagnose_services: false,
             report_gateways: false,
             report_access: false,
-            password_wins: false,
+            prefer_protected_agents: false,
             worker: None,
             capture: None,
         }
     }
 
     /// Rejects options that cannot work or that would produce malformed HTTP requests.
-    pub fn check(&self) -> Result<(), SettingsError> {
+    pub fn validate(&self) -> Result<(), SettingsError> {
         check_address(&self.server.host, self.server.port)?;
         if let Some(proxy) = &self.proxy {
             check_address(&proxy.host, proxy.port)?;
@@ -134,7 +134,7 @@ impl Options {
         if !(1..=TUNNELS_MAX).contains(&self.tunnels) {
             return Err(SettingsError::Tunnels(self.tunnels));
         }
-        self.listeners.iter().try_for_each(ListenerOptions::check)
+        self.listeners.iter().try_for_each(ListenerOptions::validate)
     }
 }
 
@@ -260,9 +260,9 @@ impl ListenerOptions {
     }
 
     /// Rejects options that cannot work or that would produce malformed HTTP requests.
-    pub fn check(&self) -> Result<(), SettingsError> {
-        self.backend().check(&self.endpoint)?;
-        self.routes.iter().try_for_each(|route| route.backend.check(&self.endpoint))
+    pub fn validate(&self) -> Result<(), SettingsError> {
+        self.backend().validate(&self.endpoint)?;
+        self.routes.iter().try_for_each(|route| route.backend.validate(&self.endpoint))
     }
 
     /// Returns the options of the service that handles the paths without a route.
@@ -309,7 +309,7 @@ impl BackendOptions {
 
     /// Rejects options that cannot work for a service of `endpoint`.
     #[doc(hidden)]
-    pub fn check(&self, endpoint: &EndpointId) -> Result<(), SettingsError> {
+    pub fn validate(&self, endpoint: &EndpointId) -> Result<(), SettingsError> {
         if socket_of(&self.service.host).is_none() {
             check_address(&self.service.host, self.service.port)?;
         }

@@ -46,14 +46,14 @@ impl PathRoutes {
         for RouteOptions { prefix, strip_prefix, backend: options } in wanted {
             let same = old.iter().position(|route| route.prefix == *prefix);
             let same = same.map(|at| old.swap_remove(at).backend);
-            let kept = same.as_ref().and_then(|it| it.updated(options, options.name()));
+            let kept = same.as_ref().and_then(|it| it.with_options(options, options.name()));
             let mut backend = kept.unwrap_or_else(|| {
                 self.retired.extend(same);
-                let key = keys.issue(listener);
+                let key = keys.allocate(listener);
                 added.push(key);
                 Backend::open(io, key, endpoint, options, options.name())
             });
-            backend.findings.role = ServiceRole::Route;
+            backend.diagnostics.role = ServiceRole::Route;
             let (prefix, strip_prefix) = (prefix.clone(), *strip_prefix);
             self.routes.push(PathRoute { prefix, strip_prefix, backend });
         }
@@ -101,7 +101,7 @@ impl PathRoutes {
 
     /// Returns the backend of the route from which a service has received a request, whose path may
     /// lack the prefix.
-    pub(super) fn taken_by(&self, head: &RequestHead) -> Option<&Backend> {
+    pub(super) fn backend_that_served(&self, head: &RequestHead) -> Option<&Backend> {
         let stripped = head.fields.get("x-forwarded-prefix").unwrap_or_default();
         let has_stripped = |route: &&PathRoute| {
             route.strip_prefix && stripped.ends_with(route.prefix.as_str().as_bytes())

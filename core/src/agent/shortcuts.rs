@@ -4,8 +4,8 @@
 //! Shortcuts are tracked separately from registrations, so their state never affects whether a
 //! listener is online.
 
+use super::dns_cache::Waiter;
 use super::io::{Io, Timer};
-use super::names::Waiter;
 use super::settings::TUNNELS_MAX;
 use super::tunnels::Tunnels;
 use super::uplinks::UplinkEvent;
@@ -33,7 +33,7 @@ struct Shortcut {
     /// The regular tunnel on which the shortcut was offered. The shortcut carries calls that would
     /// otherwise use this tunnel.
     tunnel: ConnId,
-    field: ShortcutHeader,
+    header: ShortcutHeader,
     /// The number of connection attempts made for this shortcut to an entry node.
     dials: usize,
     stage: Stage,
@@ -48,13 +48,13 @@ enum Stage {
     /// Waiting to dial, because only one shortcut connects at a time.
     Queued,
     /// Connecting, from the dial to the handshake response.
-    Trying(ConnId),
+    Connecting(ConnId),
     /// The shortcut is open. At the time `until`, it is closed if it is idle and has carried fewer
     /// than `CALLS_MIN` calls in the current period. `calls` is its total call count at the start
     /// of that period.
     Open { conn: ConnId, until: Instant, calls: u64 },
     /// Draining: calls in flight can still finish.
-    Leaving(ConnId),
+    Draining(ConnId),
     /// The shortcut failed, and is not retried before this time.
     Failed(Instant),
 }
@@ -64,7 +64,7 @@ impl Shortcuts {
     pub(super) fn headers(&self, conn: ConnId) -> Fields {
         let mut fields = Fields::new();
         if let Some(one) = self.all.iter().find(|one| one.conn() == Some(conn)) {
-            one.field.push(&mut fields);
+            one.header.push(&mut fields);
         }
         fields
     }
@@ -86,7 +86,7 @@ impl Shortcuts {
         let now = io.now();
         let failed = |retry_after| Stage::Failed(now + MIN_LIFETIME.max(retry_after));
         one.stage = match event {
-            UplinkEvent::Accepted(answer) if ShortcutHeader::read(answer) == Some(one.field) => {
+            UplinkEvent::Accepted(answer) if ShortcutHeader::read(answer) == Some(one.header) => {
                 tunnels.uplinks.open(io, conn);
                 Stage::Open { conn, until: now + MIN_LIFETIME, calls: 0 }
             }
@@ -105,13 +105,13 @@ impl Shortcuts {
             UplinkEvent::Rpc(
                 rpc::Action::RoundTrip(_) | rpc::Action::Nodes(_) | rpc::Action::Urls(_),
             ) => {
-                tunnels.uplinks.set_due(conn, None);
+                tunnels.uplinks.set_deadline(conn, None);
                 one.report_open(io, tunnels, conn);
                 return true;
             }
             UplinkEvent::Access(_) | UplinkEvent::Liveness(_) => return true,
             UplinkEvent::Replace => {
-                self.leave(io, tunnels, conn, Reason::Draining);
+                self.drain(io, tunnels, conn, Reason::Draining);
                 return true;
             }
             UplinkEvent::Rpc(_) | UplinkEvent::Timeout => return false,
@@ -137,7 +137,7 @@ impl Shortcuts {
     #[inline]
     pub(super) fn update(&mut self, io: &mut Io, tunnels: &mut Tunnels) {
         while core::mem::take(&mut self.changed) | tunnels.take_changed() {
-            self.review(io, tunnels);
+            self.reconcile(io, tunnels);
         }
     }
 
@@ -154,10 +154,10 @@ impl Shortcuts {
     ) {
         let instance = |conn| tunnels.uplinks.get(conn).and_then(|uplink| uplink.instance);
         let Some(owning_node) = instance(tunnel) else { return };
-        let may_add = wanted && tunnels.allows_several() && self.all.len() < SHORTCUTS_MAX;
+        let may_add = wanted && tunnels.allows_multiple_tunnels() && self.all.len() < SHORTCUTS_MAX;
         let known = self.all.iter_mut().find(|one| {
-            (one.tunnel, one.field.entry_node) == (tunnel, entry_node)
-                && !matches!(one.stage, Stage::Leaving(_))
+            (one.tunnel, one.header.entry_node) == (tunnel, entry_node)
+                && !matches!(one.stage, Stage::Draining(_))
         });
         if let Some(Shortcut { stage: Stage::Open { conn, until, .. }, .. }) = known {
             // Extend the shortcut's lifetime even if it is idle. It may start receiving calls once
@@ -165,15 +165,15 @@ impl Shortcuts {
             *until = io.now() + MIN_LIFETIME;
             let conn = *conn;
             if !wanted && instance(conn) == Some(owning_node) {
-                self.leave(io, tunnels, conn, Reason::Closed);
+                self.drain(io, tunnels, conn, Reason::Closed);
             }
         } else if may_add && known.is_none() {
-            let (field, stage) = (
+            let (header, stage) = (
                 ShortcutHeader { entry_node, owning_node, allows_splice: false },
                 Stage::Resolving,
             );
-            self.all.push(Shortcut { tunnel, field, dials: 0, stage, reported: None });
-            io.names.leave(tunnels.server(), Waiter::Shortcuts);
+            self.all.push(Shortcut { tunnel, header, dials: 0, stage, reported: None });
+            io.dns_cache.remove_waiter(tunnels.server(), Waiter::Shortcuts);
             if io.resolve(tunnels.server(), Waiter::Shortcuts) {
                 self.on_resolved();
             }
@@ -181,12 +181,12 @@ impl Shortcuts {
     }
 
     /// Drains an open shortcut, or closes one that is still connecting.
-    fn leave(&mut self, io: &mut Io, tunnels: &mut Tunnels, conn: ConnId, reason: Reason) {
+    fn drain(&mut self, io: &mut Io, tunnels: &mut Tunnels, conn: ConnId, reason: Reason) {
         self.changed = true;
         let Some(one) = self.find(conn) else { return debug_assert!(false, "not a shortcut") };
         one.report_closed(io, reason);
         if tunnels.uplinks.tunnel(conn).is_some() {
-            one.stage = Stage::Leaving(conn);
+            one.stage = Stage::Draining(conn);
             tunnels.uplinks.send(io, conn, rpc::Input::Drain);
         } else {
             one.stage = Stage::Failed(io.now());
@@ -195,21 +195,21 @@ impl Shortcuts {
     }
 
     /// Closes shortcuts that are no longer useful, and dials the next queued shortcut.
-    fn review(&mut self, io: &mut Io, tunnels: &mut Tunnels) {
+    fn reconcile(&mut self, io: &mut Io, tunnels: &mut Tunnels) {
         let (now, mut useless) = (io.now(), Vec::new());
-        let mut dialing = self.all.iter().any(|one| matches!(one.stage, Stage::Trying(_)));
+        let mut dialing = self.all.iter().any(|one| matches!(one.stage, Stage::Connecting(_)));
         self.all.retain_mut(|one| {
             let needed = tunnels.current(one.tunnel).is_some();
             match one.stage {
                 Stage::Queued | Stage::Failed(_) if !needed => return false,
                 Stage::Failed(until) if until <= now => return false,
-                Stage::Trying(conn) | Stage::Open { conn, .. } if !needed => {
+                Stage::Connecting(conn) | Stage::Open { conn, .. } if !needed => {
                     useless.push((conn, Reason::Closed));
                 }
                 Stage::Queued if !dialing => {
                     let conn = one.dial(io, tunnels);
                     dialing = conn.is_some();
-                    one.stage = conn.map_or(Stage::Failed(now + MIN_LIFETIME), Stage::Trying);
+                    one.stage = conn.map_or(Stage::Failed(now + MIN_LIFETIME), Stage::Connecting);
                 }
                 Stage::Open { conn, until, calls: before } if until <= now => {
                     let tunnel = tunnels.uplinks.tunnel(conn);
@@ -221,9 +221,9 @@ impl Shortcuts {
                 }
                 Stage::Resolving
                 | Stage::Queued
-                | Stage::Trying(_)
+                | Stage::Connecting(_)
                 | Stage::Open { .. }
-                | Stage::Leaving(_)
+                | Stage::Draining(_)
                 | Stage::Failed(_) => {}
             }
             if let Stage::Open { until, .. } | Stage::Failed(until) = one.stage {
@@ -232,7 +232,7 @@ impl Shortcuts {
             true
         });
         for (conn, reason) in useless {
-            self.leave(io, tunnels, conn, reason);
+            self.drain(io, tunnels, conn, reason);
         }
     }
 
@@ -245,7 +245,9 @@ impl Shortcut {
     /// Returns the shortcut's connection, if it has one.
     const fn conn(&self) -> Option<ConnId> {
         match self.stage {
-            Stage::Trying(conn) | Stage::Open { conn, .. } | Stage::Leaving(conn) => Some(conn),
+            Stage::Connecting(conn) | Stage::Open { conn, .. } | Stage::Draining(conn) => {
+                Some(conn)
+            }
             Stage::Resolving | Stage::Queued | Stage::Failed(_) => None,
         }
     }
@@ -259,8 +261,8 @@ impl Shortcut {
         if self.dials >= 2 * direct || tunnels.is_suspended(io) {
             return None;
         }
-        let to = io.names.address(tunnels.server(), self.dials, 0)?;
-        self.field.allows_splice = self.dials >= direct;
+        let to = io.dns_cache.address(tunnels.server(), self.dials, 0)?;
+        self.header.allows_splice = self.dials >= direct;
         self.dials += 1;
         Some(tunnels.uplinks.dial(io, registration, to))
     }
@@ -273,7 +275,7 @@ impl Shortcut {
             let direct = tunnels
                 .uplinks
                 .get(conn)
-                .is_some_and(|one| one.instance == Some(self.field.entry_node));
+                .is_some_and(|one| one.instance == Some(self.header.entry_node));
             let kind = if direct { ShortcutKind::Direct } else { ShortcutKind::Spliced };
             let (endpoint, node) = (tunnels.endpoint(at), tunnels.uplinks.node(conn));
             let shortcut = self.reported.insert(event::Shortcut { endpoint, node, kind }).clone();
@@ -301,8 +303,8 @@ impl Shortcut {
         // Retry if the attempt could not connect, because the next one uses another address.
         let unreached = matches!(why, DisconnectReason::Fault(_)) && !tunnels.uses_proxy();
         let delay =
-            if matches!(self.stage, Stage::Leaving(_)) { Duration::ZERO } else { MIN_LIFETIME };
-        let retries = unreached && matches!(self.stage, Stage::Trying(_));
+            if matches!(self.stage, Stage::Draining(_)) { Duration::ZERO } else { MIN_LIFETIME };
+        let retries = unreached && matches!(self.stage, Stage::Connecting(_));
         if retries { Stage::Queued } else { Stage::Failed(io.now() + delay) }
     }
 }

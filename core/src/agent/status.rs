@@ -13,7 +13,7 @@ pub struct Status {
     /// Whether the user has paused the agent.
     pub paused: bool,
     /// Workers that did not respond in time. Their previous values are used.
-    pub silent: usize,
+    pub unresponsive_workers: usize,
     /// Listeners with at least one tunnel.
     pub online: usize,
     /// Listeners without a tunnel.
@@ -39,7 +39,7 @@ pub struct Status {
 #[non_exhaustive]
 pub struct Outcomes {
     /// Calls that received a complete response from the service.
-    pub answered: u64,
+    pub completed: u64,
     /// Calls that ended without a complete response from the service, by reason.
     pub failed: ByReason,
     /// Final responses from services, by status code.
@@ -48,10 +48,10 @@ pub struct Outcomes {
 
 impl Status {
     /// Returns why the agent is not ready, or `None` if it is ready.
-    pub fn obstacle(&self) -> Option<&'static str> {
+    pub fn not_ready_reason(&self) -> Option<&'static str> {
         let obstacles = [
             (self.draining, "the agent is shutting down"),
-            (self.silent > 0, "a worker is not responding"),
+            (self.unresponsive_workers > 0, "a worker is not responding"),
             (self.rejected > 0, "the server has rejected an endpoint"),
             (self.offline > 0, "an endpoint is offline"),
             (self.paused, "the agent is paused"),
@@ -77,7 +77,7 @@ impl Status {
 
 impl Outcomes {
     pub(super) fn add(&mut self, other: &Self) {
-        self.answered += other.answered;
+        self.completed += other.completed;
         self.failed.merge(&other.failed);
         self.statuses.merge(&other.statuses);
     }

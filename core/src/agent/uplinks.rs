@@ -8,7 +8,7 @@ use super::liveness::{Change, Liveness};
 use super::message::Token;
 use super::options::{Options, TcpOptions};
 use super::settings::authority;
-use super::tunnels::Slot;
+use super::tunnels::RegistrationId;
 use crate::access::auth;
 use crate::basics::id::{ConnId, ConnMap, InstanceId};
 use crate::basics::machine::Machine as _;
@@ -38,7 +38,7 @@ pub(super) struct Uplinks {
     /// The number of connections of each listener that has any.
     counts: SortedMap<ListenerKey, usize>,
     /// The tunnels that have outlived a heartbeat timeout.
-    retired: SortedSet<ConnId>,
+    retired_tunnels: SortedSet<ConnId>,
     /// The transport for connections to the server.
     transport: Transport,
     prefix: String,
@@ -54,22 +54,22 @@ pub(super) struct Uplinks {
     seed: Seed,
     started: Instant,
     /// The number of tunnels opened so far, used to derive a separate random seed for each tunnel.
-    opened: u64,
+    opened_count: u64,
 }
 
 /// A connection to the server that is, or will become, one of a listener's tunnels.
 #[derive(Debug)]
 pub(super) struct Uplink {
     /// The registration for which the connection was dialed.
-    registration: Slot,
+    registration: RegistrationId,
     /// The deadline for connecting, for the handshake and first ping, or for draining a tunnel that
     /// has been replaced.
-    due: Option<Instant>,
+    deadline: Option<Instant>,
     stage: Stage<Dial, CallId>,
     /// The instance ID of the connected node, if the node sent one.
     pub(super) instance: Option<InstanceId>,
     /// The time until which the tunnel counts as busy with large bodies, or `None` if it never was.
-    pub(super) busy: Option<Instant>,
+    pub(super) busy_until: Option<Instant>,
     /// The generation of the token that was presented in the handshake.
     token: usize,
     /// Whether the connection registers a TCP endpoint.
@@ -80,12 +80,12 @@ pub(super) struct Uplink {
     /// last frames are queued.
     drained: bool,
     liveness: Liveness,
-    hold: OutageGrace,
+    outage_grace: OutageGrace,
     /// Whether the listener is being removed, or the agent is shutting down.
     pub(super) stopping: bool,
     drain_timeout: DrainTimeout,
     /// The cluster size that the node last reported.
-    pub(super) nodes: usize,
+    pub(super) cluster_size: usize,
     /// If the tunnel must be replaced although it works, the number of calls that it had accepted
     /// by then.
     must_move: Option<u64>,
@@ -122,7 +122,7 @@ impl Uplinks {
         Self {
             conns: ConnMap::new(),
             counts: SortedMap::new(),
-            retired: SortedSet::new(),
+            retired_tunnels: SortedSet::new(),
             transport: options.proxy.as_ref().map_or(options.transport, |proxy| proxy.wire),
             prefix: options.server.prefix.trim_end_matches('/').into(),
             authority: options.authority.clone().unwrap_or_else(|| {
@@ -135,7 +135,7 @@ impl Uplinks {
             unhealthy: SortedSet::new(),
             seed,
             started: now,
-            opened: 0,
+            opened_count: 0,
         }
     }
 
@@ -144,7 +144,7 @@ impl Uplinks {
     }
 
     /// Returns `true` if a listener has any connection to the server.
-    pub(super) fn serves(&self, listener: ListenerKey) -> bool {
+    pub(super) fn has_connection(&self, listener: ListenerKey) -> bool {
         self.counts.contains_key(&listener)
     }
 
@@ -167,7 +167,7 @@ impl Uplinks {
     }
 
     /// Returns the number of listeners whose service is not healthy.
-    pub(super) fn unhealthy(&self) -> usize {
+    pub(super) fn unhealthy_count(&self) -> usize {
         self.unhealthy.len()
     }
 
@@ -180,7 +180,7 @@ impl Uplinks {
     }
 
     /// Returns the registration for which `conn` was dialed.
-    pub(super) fn registration(&self, conn: ConnId) -> Option<Slot> {
+    pub(super) fn registration(&self, conn: ConnId) -> Option<RegistrationId> {
         self.get(conn).map(|uplink| uplink.registration)
     }
 
@@ -200,29 +200,29 @@ impl Uplinks {
     }
 
     /// Sets the deadline of a connection, replacing any previous one.
-    pub(super) fn set_due(&mut self, conn: ConnId, due: Option<Instant>) {
+    pub(super) fn set_deadline(&mut self, conn: ConnId, due: Option<Instant>) {
         if let Some(uplink) = self.get_mut(conn) {
-            uplink.due = due;
+            uplink.deadline = due;
         }
     }
 
-    pub(super) fn dial(&mut self, io: &mut Io, at: Slot, to: SocketAddr) -> ConnId {
-        let conn = io.issue();
+    pub(super) fn dial(&mut self, io: &mut Io, at: RegistrationId, to: SocketAddr) -> ConnId {
+        let conn = io.allocate_id();
         let uplink = Uplink {
             registration: at,
-            due: Some(io.dial(conn, to, self.transport)),
+            deadline: Some(io.dial(conn, to, self.transport)),
             stage: Stage::Opening(Dial::Connecting(io.now())),
             instance: None,
-            busy: None,
+            busy_until: None,
             token: 0,
             tcp: false,
             node: String::new(),
             drained: false,
             liveness: Liveness::default(),
-            hold: OutageGrace::default(),
+            outage_grace: OutageGrace::default(),
             stopping: false,
             drain_timeout: DrainTimeout::default(),
-            nodes: 1,
+            cluster_size: 1,
             must_move: None,
         };
         self.conns.insert(conn, uplink);
@@ -259,10 +259,10 @@ impl Uplinks {
         let (now, limits) = (io.now(), Arc::clone(&io.limits));
         let handshake =
             ClientHandshake::new(now, &mut io.rng, &self.authority, &target, &more, limits);
-        uplink.due = Some(now + io.limits.handshake_timeout);
+        uplink.deadline = Some(now + io.limits.handshake_timeout);
         uplink.token = self.token_generation;
         uplink.stage = Stage::Opening(Dial::Upgrading(Box::new(handshake)));
-        io.mark(conn);
+        io.mark_dirty(conn);
     }
 
     /// Turns a connection whose handshake was accepted into a tunnel.
@@ -271,8 +271,8 @@ impl Uplinks {
         let Some(Dial::Upgrading(handshake)) = uplink.stage.take_handshake() else {
             return debug_assert!(false, "{conn:?} has no handshake to complete");
         };
-        self.opened += 1;
-        let seed = self.seed.fork_at("tunnel", self.opened);
+        self.opened_count += 1;
+        let seed = self.seed.fork_at("tunnel", self.opened_count);
         let limits =
             if uplink.tcp { Arc::new(tunnel_limits(&io.limits)) } else { Arc::clone(&io.limits) };
         let mut tunnel = handshake.into_tunnel(io.now(), &self.identity, &seed, limits);
@@ -286,7 +286,7 @@ impl Uplinks {
     /// Closes a connection immediately. Returns the I/O error if its socket had already failed.
     pub(super) fn remove(&mut self, io: &mut Io, conn: ConnId) -> Option<Fault> {
         let listener = self.conns.remove(conn)?.registration.listener;
-        self.retired.remove(&conn);
+        self.retired_tunnels.remove(&conn);
         match self.counts.get_mut(&listener) {
             Some(count) if *count > 1 => *count -= 1,
             _ => _ = self.counts.remove(&listener),
@@ -310,20 +310,20 @@ impl Uplinks {
                 }
                 None if tunnel.rpc().is_retired() => {
                     let why = DisconnectReason::Reason(Reason::HeartbeatTimeout);
-                    uplink.due = None;
-                    return self.retired.insert(conn).then_some(UplinkEvent::Closed(why));
+                    uplink.deadline = None;
+                    return self.retired_tunnels.insert(conn).then_some(UplinkEvent::Closed(why));
                 }
                 None => {
                     let access = tunnel.take_access().map(UplinkEvent::Access);
                     return access.or_else(|| uplink.liveness.poll().map(UplinkEvent::Liveness));
                 }
                 Some(tunnel::Action::Rpc(rpc::Action::RoundTrip(rtt))) => {
-                    uplink.hold.on_round_trip(io.now(), rtt);
+                    uplink.outage_grace.on_round_trip(io.now(), rtt);
                     uplink.drain_timeout.on_pong();
                     return Some(UplinkEvent::Rpc(rpc::Action::RoundTrip(rtt)));
                 }
                 Some(tunnel::Action::Rpc(rpc::Action::Nodes(nodes))) => {
-                    uplink.nodes = nodes;
+                    uplink.cluster_size = nodes;
                     if !tunnel.rpc().is_retired() {
                         return Some(UplinkEvent::Rpc(rpc::Action::Nodes(nodes)));
                     }
@@ -410,13 +410,13 @@ impl Uplinks {
         if self.tunnel(conn).is_none() {
             return self.abort(io, conn, DisconnectReason::Fault(fault));
         }
-        self.input(io, conn, tunnel::Input::Lost);
+        self.handle_input(io, conn, tunnel::Input::Lost);
         None
     }
 
     /// Handles the expiry of a connection's deadline.
     pub(super) fn on_timeout(&mut self, io: &mut Io, conn: ConnId) -> Option<UplinkEvent> {
-        self.set_due(conn, None);
+        self.set_deadline(conn, None);
         if self.tunnel(conn).is_none() {
             return self.abort(io, conn, DisconnectReason::Fault(Fault::TimedOut));
         }
@@ -425,21 +425,21 @@ impl Uplinks {
 
     /// Passes an input to `conn`, if it is a tunnel.
     #[inline]
-    fn input(&mut self, io: &mut Io, conn: ConnId, input: tunnel::Input<CallId>) {
+    fn handle_input(&mut self, io: &mut Io, conn: ConnId, input: tunnel::Input<CallId>) {
         if let Some(Uplink { stage: Stage::Open(tunnel), .. }) = self.conns.get_mut(conn) {
             tunnel.handle(io.now(), input);
-            io.mark(conn);
+            io.mark_dirty(conn);
         }
     }
 
     /// Passes an input to a tunnel's RPC state machine.
     pub(super) fn send(&mut self, io: &mut Io, conn: ConnId, input: rpc::Input<CallId>) {
-        self.input(io, conn, tunnel::Input::Rpc(input));
+        self.handle_input(io, conn, tunnel::Input::Rpc(input));
     }
 
     /// Starts the WebSocket close handshake on a tunnel, which aborts its calls.
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId, reason: Reason) {
-        self.input(io, conn, tunnel::Input::Close(reason));
+        self.handle_input(io, conn, tunnel::Input::Close(reason));
     }
 
     /// Closes the tunnels of one listener, or of all listeners.
@@ -461,7 +461,7 @@ impl Uplinks {
         for conn in self.select(None) {
             if let Some(Uplink { stage: Stage::Open(tunnel), liveness, .. }) = self.get_mut(conn) {
                 liveness.on_network_changed(io.now(), tunnel);
-                io.mark(conn);
+                io.mark_dirty(conn);
             }
         }
     }
@@ -476,16 +476,16 @@ impl Uplinks {
                 uplink.stopping = true;
                 if let Stage::Open(tunnel) = &uplink.stage {
                     uplink.drain_timeout.start(io.now(), tunnel);
-                    io.mark(conn);
+                    io.mark_dirty(conn);
                 }
             }
         }
     }
 
     /// Implements [`Host::retired_tunnels`](crate::host::Host::retired_tunnels).
-    pub(super) fn retired(&self) -> Vec<(ConnId, Option<Instant>)> {
-        let since = |conn| self.get(conn)?.hold.undelivered_since();
-        self.retired.iter().map(|conn| (*conn, since(*conn))).collect()
+    pub(super) fn retired_tunnels(&self) -> Vec<(ConnId, Option<Instant>)> {
+        let since = |conn| self.get(conn)?.outage_grace.undelivered_since();
+        self.retired_tunnels.iter().map(|conn| (*conn, since(*conn))).collect()
     }
 
     /// Pauses or resumes the agent, and notifies the connected nodes of the change.
@@ -504,13 +504,13 @@ impl Uplinks {
         } else {
             self.unhealthy.insert(listener)
         };
-        if !changed || !self.serves(listener) {
+        if !changed || !self.has_connection(listener) {
             return;
         }
         for conn in self.select(Some(listener)) {
             if let Some(Uplink { stage: Stage::Open(tunnel), .. }) = self.conns.get_mut(conn) {
                 tunnel.send_health(healthy);
-                io.mark(conn);
+                io.mark_dirty(conn);
             }
         }
     }
@@ -568,7 +568,7 @@ impl Connection for Uplink {
 
     fn tick(&mut self, now: Instant) -> bool {
         if let Stage::Open(tunnel) = &mut self.stage {
-            self.hold.tick(now, tunnel, self.stopping);
+            self.outage_grace.tick(now, tunnel, self.stopping);
             tunnel.tick(now);
             self.liveness.tick(now, tunnel);
             if self.drain_timeout.tick(now, tunnel) {
@@ -577,12 +577,12 @@ impl Connection for Uplink {
         } else {
             self.stage.tick(now);
         }
-        self.due.is_some_and(|due| due <= now)
+        self.deadline.is_some_and(|due| due <= now)
     }
 
     fn deadline(&self) -> Option<Instant> {
         let silence = next_deadline(self.liveness.deadline(), self.drain_timeout.deadline());
-        next_deadline(next_deadline(self.due, self.stage.deadline()), silence)
+        next_deadline(next_deadline(self.deadline, self.stage.deadline()), silence)
     }
 
     fn outbox(&self) -> Option<&Outbox> {

@@ -125,7 +125,7 @@ impl Settings {
 
     /// Rejects settings that cannot work or that would produce malformed HTTP requests.
     pub fn check(&self) -> Result<(), SettingsError> {
-        Options::from(self.clone()).check()
+        Options::from(self.clone()).validate()
     }
 }
 
@@ -145,9 +145,9 @@ impl From<Settings> for Options {
             transport: settings.wire,
             proxy: settings.proxy,
             token: settings.token.map(message::Token),
-            fresh_tokens: settings.fresh_tokens,
+            can_refresh_token: settings.fresh_tokens,
             tunnels: settings.tunnels,
-            grace: settings.grace,
+            grace_period: settings.grace,
             log_requests: settings.log_requests,
             log_queries: settings.log_queries,
             ..Self::new(settings.server, settings.identity, listeners.collect())

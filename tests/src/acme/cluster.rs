@@ -215,8 +215,8 @@ impl Cluster {
         self.run_until_request(seconds, |_| false);
     }
 
-    /// Runs until the CA has handled a request whose URL satisfies `is_awaited`, and returns the
-    /// node that sent the request. That node has not received the response yet.
+    /// Runs until the CA has handled a request whose URL satisfies `has_suspended_connections`, and
+    /// returns the node that sent the request. That node has not received the response yet.
     pub fn run_until_request(
         &mut self,
         seconds: u64,

@@ -58,7 +58,7 @@ fn must_survive(run: &Run, id: u64, service: Member) -> bool {
     // An agent has only a short time to return after another one has started.
     let failure = run.forwarders[&id].outcome().and_then(|it| it.failure.clone());
     let is_replaced = run.instances.of(Role::Agent).count() > shape.agents
-        && failure == Some(Failure::NotResumed(Box::new(Failure::Replaced)));
+        && failure == Some(Failure::NotResumed(Box::new(Failure::AgentReplaced)));
     // These faults can end a process or a local socket.
     let sockets = [run.client_of(id), agent, service, Member { role: Role::Balancer, at: 0 }];
     let is_fatal = |fault: &Fault| {

@@ -5,7 +5,7 @@ use http::Method;
 use pico_core::UnixTime;
 use pico_core::head::{Fields, RequestHead, valid_target, valid_value};
 use pico_core::internal::agent::PrivateLink;
-use pico_core::internal::link::{Presented, strip_response, take_secrets};
+use pico_core::internal::link::{PresentedSecret, strip_response, take_secrets};
 
 /// Checks that only the real secrets are accepted, and that they are removed once accepted.
 pub(super) fn request(data: &[u8]) {
@@ -25,18 +25,18 @@ pub(super) fn request(data: &[u8]) {
     let has_secret = |text: &[u8]| text.windows(SECRET.len()).any(|it| it == SECRET.as_bytes());
     let mut head = RequestHead::new(Method::GET, target, fields.clone());
     match take_secrets(&link, &mut head) {
-        Presented::Key(is_right) => {
+        PresentedSecret::Key(is_right) => {
             assert!(!is_right || has_secret(target));
             assert_eq!(head.target(), b"/pico/v1/link");
         }
-        Presented::Cookie(is_right) => {
+        PresentedSecret::Cookie(is_right) => {
             assert!(!is_right || fields.all("cookie").any(has_secret));
             assert_eq!(head.target(), target);
         }
     }
     assert!(head.fields.all("cookie").all(valid_value));
     let again = take_secrets(&link, &mut head);
-    assert!(matches!(again, Presented::Key(false) | Presented::Cookie(false)));
+    assert!(matches!(again, PresentedSecret::Key(false) | PresentedSecret::Cookie(false)));
     strip_response(&mut fields);
     assert!(!fields.all("set-cookie").any(|it| it.starts_with(b"__Host-pico-link=")));
 }

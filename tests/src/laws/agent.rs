@@ -182,7 +182,7 @@ impl Subject for Agent {
             settings.capture = Some(CaptureOptions { worker, port, body_bytes, batch_bytes });
         }
         settings.log_requests = true;
-        settings.fresh_tokens = true;
+        settings.can_refresh_token = true;
         settings.keep_running = endpoints.len() == 1;
         let machine = Machine::new(now, settings, Seed::from_u64(5), Arc::clone(&limits));
         let mut machine = machine.expect("the settings are valid");

@@ -78,8 +78,8 @@ pub fn options() -> Options {
         transport: Transport::Plain,
         proxy: None,
         token: None,
-        grace: Duration::from_secs(10),
-        budget: MemoryBudget::default(),
+        grace_period: Duration::from_secs(10),
+        memory_budget: MemoryBudget::default(),
     }
 }
 

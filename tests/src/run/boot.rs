@@ -135,7 +135,7 @@ impl Run {
         let token = self.agent_token(member);
         let mut options = Options::new(server, me, vec![listener]);
         (options.tunnels, options.transport) = (tunnels, transport);
-        (options.fresh_tokens, options.token) = (token.is_some(), token.map(BearerToken));
+        (options.can_refresh_token, options.token) = (token.is_some(), token.map(BearerToken));
         let agent_id = (member.at as u64) << 32 | (self.instances.start_count(member) as u64) << 1;
         options.instance = self.case.shape.history.then_some(agent_id);
         options.report_access = self.case.shape.history;

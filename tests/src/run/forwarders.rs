@@ -58,8 +58,8 @@ impl Run {
             token: self
                 .tcp_credentials(id)
                 .map(|header| BearerToken(header.replace("Bearer ", ""))),
-            grace: Duration::ZERO,
-            budget: budget.clone(),
+            grace_period: Duration::ZERO,
+            memory_budget: budget.clone(),
         };
         let handshake_timeout = Duration::from_secs(30);
         let limits = Arc::new(Limits { handshake_timeout, ..(*self.limits()).clone() });

@@ -20,7 +20,7 @@ impl Rig {
         let port = AdminPort::new(AdminOptions {
             workers: 2,
             hosts: Some(Vec::new()),
-            about: BuildInfo::default(),
+            build_info: BuildInfo::default(),
             render: |_, status, _| RenderedPage {
                 kind: "text/plain",
                 bytes: status.online.to_string().into(),

@@ -129,8 +129,8 @@ fn a_stalled_inspector_delays_no_call_and_bounds_the_memory_of_a_worker() {
     rig.input(Input::Letter(inspector.sent.remove(0).1));
     let [Message::Captured(_, batch)] = &rig.captures[..] else { panic!("{:?}", rig.captures) };
     let updates = batch.updates.values();
-    let sizes =
-        updates.map(|it| it.progress.memory() + it.start.as_ref().map_or(0, |it| it.memory()));
+    let sizes = updates
+        .map(|it| it.progress.memory_usage() + it.start.as_ref().map_or(0, |it| it.memory_usage()));
     assert!(sizes.sum::<usize>() <= BATCH_BYTES);
     sync(&mut rig, &mut inspector);
     let list = inspector.get("");

@@ -28,7 +28,7 @@ fn drain_waits_for_calls_in_flight_and_then_exits() {
 #[test]
 fn drain_aborts_unfinished_calls_after_the_grace_period() {
     let mut settings = settings(&["a"]);
-    settings.grace = Duration::from_secs(5);
+    settings.grace_period = Duration::from_secs(5);
     let mut rig = Rig::new(settings);
     let mut node = rig.online();
     let call = node.call(&mut rig, "GET", &[], true);

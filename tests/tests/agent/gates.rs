@@ -427,7 +427,7 @@ fn allow_list_opens_no_tunnel_to_a_node_without_login() {
 #[test]
 fn link_and_allow_list_take_precedence_like_a_password() {
     for mut options in [private(), allowing(&["user:1"])] {
-        options.password_wins = true;
+        options.prefer_protected_agents = true;
         let mut rig = Rig::new(options);
         let conn = rig.dialed(SERVER);
         rig.connect(conn);

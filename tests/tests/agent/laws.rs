@@ -50,7 +50,7 @@ impl World {
         route.strip_prefix = true;
         listener.routes.push(route);
         settings.log_requests = true;
-        settings.grace = Duration::from_secs(3);
+        settings.grace_period = Duration::from_secs(3);
         let rig = Rig::seeded(settings, seed);
         let (nodes, locals, calls) = (Vec::new(), Vec::new(), Vec::new());
         Self { rig, nodes, locals, calls, restless }

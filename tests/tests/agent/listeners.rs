@@ -76,7 +76,7 @@ fn a_removed_listener_finishes_its_calls_and_leaves_the_others_alone() {
 #[test]
 fn the_grace_period_aborts_only_the_calls_of_the_removed_listener() {
     let mut options = settings(&["a", "b"]);
-    options.grace = Duration::from_secs(5);
+    options.grace_period = Duration::from_secs(5);
     let mut rig = Rig::new(options);
     let (mut a, mut b) = (rig.online(), rig.online());
     let (slow, aborted) = call(&mut rig, &mut a);

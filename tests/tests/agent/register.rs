@@ -128,7 +128,7 @@ fn denial_by_a_gateway_is_reported_as_a_proxy_error_with_the_usual_backoff() {
             [("<html>", by_gateway), (r#"{"code":"forbidden"}"#, DisconnectReason::Status(status))]
         {
             let mut options = settings(&["a"]);
-            (options.report_gateways, options.fresh_tokens) = (true, true);
+            (options.report_gateways, options.can_refresh_token) = (true, true);
             let (mut rig, length) = (Rig::new(options), body.len());
             rig.answer(&format!("HTTP/1.1 {status} No\r\nContent-Length: {length}\r\n\r\n{body}"));
             let log_events = rig.take_log_events();

@@ -151,7 +151,7 @@ fn shutdown_waits_for_a_shortcut_only_until_the_grace_period_ends() {
     holder.rpc(&mut rig, Input::Shortcut(InstanceId(3), true));
     rig.drain();
     assert!(rig.dials.is_empty());
-    rig.pass([&mut holder, &mut first], settings(&["a"]).grace.as_secs());
+    rig.pass([&mut holder, &mut first], settings(&["a"]).grace_period.as_secs());
     rig.wait(Duration::from_secs(1));
     assert!(rig.done);
 }

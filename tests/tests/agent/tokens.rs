@@ -14,7 +14,7 @@ use pico_core::tunnel;
 fn rig(endpoints: &[&str]) -> Rig {
     let mut settings = settings(endpoints);
     settings.token = Some(BearerToken("old".into()));
-    settings.fresh_tokens = true;
+    settings.can_refresh_token = true;
     Rig::new(settings)
 }
 

@@ -106,14 +106,14 @@ impl Inspector {
 
 /// Returns a worker's message with one finished POST request, which the service has echoed.
 pub fn captured(number: u64, target: &[u8], headers: &[(&str, &[u8])], body: &[u8]) -> Message {
-    let (at, mut fields) = (Instant::ZERO, Fields::new());
+    let (time, mut fields) = (Instant::ZERO, Fields::new());
     for (name, value) in headers {
         fields.push(name.as_bytes(), value);
     }
     let status = if fields.get("upgrade").is_some() { 101 } else { 200 };
     let head = ResponseHead::new(status.try_into().expect("a valid status"), b"", fields.clone());
     let start = Start {
-        at,
+        time,
         endpoint: "a".parse().expect("a valid name"),
         service: "localhost:3000".into(),
         origin: Some("http://localhost:3000".into()),
@@ -125,9 +125,10 @@ pub fn captured(number: u64, target: &[u8], headers: &[(&str, &[u8])], body: &[u
         replay: None,
     };
     let size = body.len() as u64;
-    let body = Body { bytes: body.to_vec(), size, ended: Some(at), ..Body::default() };
-    let end = Some(End { at, reason: None, detail: None });
-    let progress = Progress { request: body.clone(), head: Some((at, head)), response: body, end };
+    let body = Body { bytes: body.to_vec(), size, ended_at: Some(time), ..Body::default() };
+    let end = Some(End { time, reason: None, detail: None });
+    let progress =
+        Progress { request: body.clone(), head: Some((time, head)), response: body, end };
     let updates = [(number, Update { start: Some(Box::new(start)), progress })].into();
-    Message::Captured(WorkerId(0), Box::new(Batch { updates, missed: 0 }))
+    Message::Captured(WorkerId(0), Box::new(Batch { updates, missed_calls: 0 }))
 }

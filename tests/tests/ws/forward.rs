@@ -319,10 +319,10 @@ fn a_shutdown_resets_connections_only_after_the_grace_period() {
     rig.input(Input::Letter(Message::Drain));
     assert!(matches!(rig.actions.last(), Some(Action::Unlisten(Port::Proxy))));
     rig.input(Input::Unlistened(Port::Proxy));
-    rig.wait(options().grace / 2);
+    rig.wait(options().grace_period / 2);
     rig.receive(node, b"\x82\x01x");
     assert_eq!(rig.flush(client), b"x");
-    rig.wait(options().grace / 2);
+    rig.wait(options().grace_period / 2);
     assert_eq!(rig.ends(client), (false, true));
     assert_eq!(frame(&rig.flush(node)).0, 0x88);
     rig.input(Input::Eof { conn: node });

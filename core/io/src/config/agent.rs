@@ -276,7 +276,8 @@ impl Agent {
         options.resume_timeout = self.resume_timeout;
         options.diagnose_services = self.diagnose_services;
         options.report_gateways = self.report_gateways;
-        (options.report_access, options.password_wins) = (self.report_access, self.password_wins);
+        (options.report_access, options.prefer_protected_agents) =
+            (self.report_access, self.password_wins);
         for (index, listener) in options.listeners.iter_mut().enumerate() {
             listener.health_check = self.health_checks.get(&index).cloned();
             listener.tcp = self.tcp.get(index, listener);

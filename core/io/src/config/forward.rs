@@ -116,8 +116,8 @@ impl Forward {
             transport: if self.secure { PROFILE } else { Transport::Plain },
             proxy,
             token: self.token.clone().map(BearerToken),
-            grace: self.grace,
-            budget: self.budget.clone(),
+            grace_period: self.grace,
+            memory_budget: self.budget.clone(),
         }
     }
 

@@ -106,8 +106,8 @@ pub async fn run_reporting<P: Platform>(
             }
             on_report(&report);
         }
-        report_unacknowledged(driver.host().unacknowledged());
-        if driver.host().is_stranded() && is_dropped() {
+        report_unacknowledged(driver.host().unacknowledged_bytes());
+        if driver.host().only_awaits_unreachable_server() && is_dropped() {
             return Poll::Ready(Err(Failure::Stopped));
         }
         stopped.map(|()| Err(Failure::Stopped))

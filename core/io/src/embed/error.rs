@@ -112,7 +112,7 @@ impl Error {
             F::Refused { status, .. } => of_status(*status),
             F::Unsupported => ErrorKind::Rejected,
             F::Canceled | F::Stopped => ErrorKind::Closed,
-            F::Overloaded | F::Replaced | F::AgentStopped => ErrorKind::Unavailable,
+            F::Overloaded | F::AgentReplaced | F::AgentStopped => ErrorKind::Unavailable,
         };
         // The description names flags of `pico forward`.
         let why = log::forward::describe(failure, server)

@@ -48,10 +48,20 @@ pub fn report(endpoint: &EndpointId, full_name: Option<&str>, server: &str, repo
             let pause_ms = u64::try_from(pause.as_millis()).unwrap_or(u64::MAX);
             info!(target: REQUEST, %endpoint, %peer, pause_ms, "connection resumed");
         }
-        Report::Closed(Outcome { peer, sent, received, failure: None }) => {
+        Report::Closed(Outcome {
+            peer,
+            bytes_sent: sent,
+            bytes_received: received,
+            failure: None,
+        }) => {
             info!(target: REQUEST, %endpoint, %peer, sent, received, "connection closed");
         }
-        Report::Closed(Outcome { peer, sent, received, failure: Some(failure) }) => {
+        Report::Closed(Outcome {
+            peer,
+            bytes_sent: sent,
+            bytes_received: received,
+            failure: Some(failure),
+        }) => {
             let why = describe(failure, server) + &name_hint(failure, full_name);
             if matches!(failure, Failure::Canceled | Failure::Reset(Reason::ServiceReset)) {
                 info!(target: REQUEST, %endpoint, %peer, sent, received, why, "connection closed");
@@ -80,7 +90,7 @@ pub fn describe(failure: &Failure, server: &str) -> String {
         Failure::Handshake(Reason::ConnectionLost) => {
             format!("{server} closed the connection without a response; the node may have stopped")
         }
-        Failure::Replaced => "its agent has restarted or has been replaced".into(),
+        Failure::AgentReplaced => "its agent has restarted or has been replaced".into(),
         Failure::AgentStopped => "it was interrupted while its agent was shutting down".into(),
         Failure::Handshake(_) => format!("{server} sent no valid response; {WRONG_PORT}"),
         Failure::Refused { status, body } => match failure.gateway_fault() {

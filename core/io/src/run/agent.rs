@@ -239,7 +239,7 @@ impl Plan {
         let mut workers = self.agent.workers.max(1);
         if self.reload.is_some() {
             // An edit of the file can correct a rejected endpoint or token.
-            (shared.keep_running, shared.fresh_tokens) = (true, true);
+            (shared.keep_running, shared.can_refresh_token) = (true, true);
         } else {
             workers = workers.min(listeners.len().try_into().unwrap_or(u16::MAX)).max(1);
         }

@@ -50,9 +50,9 @@ impl Bound {
     ) -> io::Result<Running> {
         log::listening("admin", self.listener.local_addr()?, false);
         let started_ms = Clock::milliseconds_since_1970();
-        let about = BuildInfo { runtime: P::NAME, started_ms, ..BuildInfo::default() };
+        let build_info = BuildInfo { runtime: P::NAME, started_ms, ..BuildInfo::default() };
         let render = metrics::agent::write;
-        let options = AdminOptions { workers, hosts: self.hosts, about, render };
+        let options = AdminOptions { workers, hosts: self.hosts, build_info, render };
         let ports = vec![(Port::Admin, self.listener)];
         let driver_config =
             DriverConfig { ports, ..DriverConfig::plain(clock, mailboxes, Address::Node) };

@@ -42,7 +42,7 @@ impl<'a> Content<'a> {
 
     pub(super) fn of_response(entry: &'a Entry, fields: &'a Fields) -> Self {
         let body = &entry.progress.response;
-        Self::new(entry, body, fields, body.ended.is_some())
+        Self::new(entry, body, fields, body.ended_at.is_some())
     }
 
     fn new(entry: &Entry, body: &'a Body, fields: &'a Fields, is_complete: bool) -> Self {

@@ -71,7 +71,9 @@ impl Filter {
             && self.method.as_ref().is_none_or(is_method)
             && self.path.as_ref().is_none_or(|prefix| path().starts_with(prefix.as_bytes()))
             && self.status.as_ref().is_none_or(|status| status.matches(entry))
-            && self.min_duration.is_none_or(|min| end.is_some_and(|end| end.at - start.at >= min))
+            && self
+                .min_duration
+                .is_none_or(|min| end.is_some_and(|end| end.time - start.time >= min))
             && self.text.as_ref().is_none_or(|text| mentions(entry, text.as_bytes()))
     }
 }

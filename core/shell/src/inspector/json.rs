@@ -71,7 +71,7 @@ pub(super) fn with_request(entry: &Entry, mask: &mut Mask) -> Value {
 
 fn summary(entry: &Entry, mask: &mut Mask) -> Value {
     let Entry { start, progress, .. } = entry;
-    let micros = |at: Instant| u64::try_from(at.since(start.at).as_micros()).unwrap_or(u64::MAX);
+    let micros = |at: Instant| u64::try_from(at.since(start.time).as_micros()).unwrap_or(u64::MAX);
     let error = progress.end.as_ref().and_then(|end| {
         let reason = end.reason?;
         let needs_login = reason == pico_core::Reason::Unauthenticated;
@@ -98,9 +98,9 @@ fn summary(entry: &Entry, mask: &mut Mask) -> Value {
         "error": error,
         "bytes_in": progress.request.size,
         "bytes_out": progress.response.size,
-        "request_us": progress.request.ended.map(micros),
+        "request_us": progress.request.ended_at.map(micros),
         "response_us": progress.head.as_ref().map(|(at, _)| micros(*at)),
-        "took_us": progress.end.as_ref().map(|end| micros(end.at)),
+        "took_us": progress.end.as_ref().map(|end| micros(end.time)),
     })
 }
 

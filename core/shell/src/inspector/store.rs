@@ -51,11 +51,11 @@ impl Store {
         unix_ms: impl Fn(Instant) -> u64,
     ) {
         self.version += 1;
-        self.missed += batch.missed;
+        self.missed += batch.missed_calls;
         for (number, Update { start, progress }) in batch.updates {
             if let Some(start) = start {
                 let id = start.replay.map_or_else(|| self.issue_id(), |ids| ids.id);
-                let (unix_ms, start, progress) = (unix_ms(start.at), *start, Progress::default());
+                let (unix_ms, start, progress) = (unix_ms(start.time), *start, Progress::default());
                 let entry = Entry { id, version: 0, unix_ms, worker, number, start, progress };
                 self.bytes += entry.memory();
                 self.entries.insert(id, Box::new(entry));
@@ -150,7 +150,7 @@ impl Entry {
     pub(super) fn is_request_complete(&self) -> bool {
         let (fields, body) = (&self.start.head.fields, &self.progress.request);
         let declared = content_length(fields).or_else(|| fields.get("upgrade").map(|_| 0));
-        body.ended.is_some() || !self.is_upgraded() && declared == Some(body.size)
+        body.ended_at.is_some() || !self.is_upgraded() && declared == Some(body.size)
     }
 
     /// Returns why the request cannot be sent again, if it cannot.
@@ -167,7 +167,7 @@ impl Entry {
     }
 
     fn memory(&self) -> usize {
-        ENTRY_OVERHEAD_BYTES + self.start.memory() + self.progress.memory()
+        ENTRY_OVERHEAD_BYTES + self.start.memory_usage() + self.progress.memory_usage()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Access rules that the agent enforces in addition to those of the node (`spec/access.md`).
 
-use super::link::{self, Presented};
+use super::link::{self, PresentedSecret};
 use crate::access::endpoints::passwords::PasswordCheck;
 use crate::access::endpoints::rule::strip_override_headers;
 use crate::access::endpoints::{
@@ -22,14 +22,14 @@ use http::Method;
 pub(super) struct Admitted {
     /// The password check on which the request still depends, if any.
     pub(super) password: Option<Box<PasswordCheck>>,
-    pub(super) visitor: Option<Box<Visitor>>,
+    pub(super) client_access: Option<Box<ClientAccess>>,
 }
 
 /// The client of a call that a later change of the rule can end, or whose response is modified.
 #[derive(Debug)]
-pub(super) enum Visitor {
+pub(super) enum ClientAccess {
     /// The client has opened the private link.
-    Guest,
+    PrivateLink,
     User(Identity),
     /// The request is a CORS preflight, which needs no credentials.
     Preflight,
@@ -59,17 +59,20 @@ pub(super) fn admit(
     now: Option<UnixTime>,
 ) -> Result<Admitted, Denial> {
     let presented = rule.link().map(|link| (link, link::take_secrets(link, head)));
-    clients(&head.fields).into_iter().try_for_each(|client| rule.check_client(client))?;
+    client_addresses(&head.fields).into_iter().try_for_each(|client| rule.check_client(client))?;
     let is_tcp = || crate::protocols::tcp::call::is_request(head);
     let is_public = rule.has_public_path(head) && !is_tcp();
     // The link's own path is exempt from `methods` and `paths`.
-    if let Some((link, Presented::Key(has_key))) = presented {
-        return Err(link::open(link, has_key, &head.fields, now));
+    if let Some((link, PresentedSecret::Key(has_key))) = presented {
+        return Err(link::exchange_key(link, has_key, &head.fields, now));
     } else if rule.needs_http() && is_tcp() {
         return Err((Reason::Forbidden, None).into());
     } else if end && rule.admits_preflight(head) {
         admit_preflight(rule, head)?;
-        return Ok(Admitted { password: None, visitor: Some(Box::new(Visitor::Preflight)) });
+        return Ok(Admitted {
+            password: None,
+            client_access: Some(Box::new(ClientAccess::Preflight)),
+        });
     }
     rule.check_request(head, Some(&head.method))?;
     if rule.needs_http() || is_public {
@@ -81,30 +84,36 @@ pub(super) fn admit(
             rule.strip_password(&mut head.fields);
             cookie::strip_request(&mut head.fields);
             wire::set_forwarded(&mut head.fields, None);
-            (None, Some(Visitor::Public(rule.public_paths.clone())))
+            (None, Some(ClientAccess::Public(rule.public_paths.clone())))
         }
         Authentication::Basic(users) => (check_password(rule, users, head)?, None),
-        Authentication::Login(allow) => (None, Some(Visitor::User(admit_user(allow, head)?))),
+        Authentication::Login(allow) => (None, Some(ClientAccess::User(admit_user(allow, head)?))),
         Authentication::Link(link) => {
-            let has_cookie = matches!(presented, Some((_, Presented::Cookie(true))));
+            let has_cookie = matches!(presented, Some((_, PresentedSecret::Cookie(true))));
             link::check(link, has_cookie, head, now, rule.cors_preflight)?;
-            (None, Some(Visitor::Guest))
+            (None, Some(ClientAccess::PrivateLink))
         }
     };
-    Ok(Admitted { password, visitor: visitor.map(Box::new) })
+    Ok(Admitted { password, client_access: visitor.map(Box::new) })
 }
 
 /// Returns whether a call in flight may continue under `rule`. `now` is `None` until the time is
 /// known.
-pub(super) fn may_continue(rule: &Rule, visitor: Option<&Visitor>, now: Option<UnixTime>) -> bool {
+pub(super) fn may_continue(
+    rule: &Rule,
+    visitor: Option<&ClientAccess>,
+    now: Option<UnixTime>,
+) -> bool {
     match (&rule.authentication, visitor) {
-        (Authentication::Link(link), Some(Visitor::Guest)) => link.seconds_left(now).is_some(),
-        (Authentication::Login(allow), Some(Visitor::User(user))) => allow.allows(user),
-        (Authentication::Link(_) | Authentication::Login(_), Some(Visitor::Public(paths))) => {
+        (Authentication::Link(link), Some(ClientAccess::PrivateLink)) => {
+            link.seconds_left(now).is_some()
+        }
+        (Authentication::Login(allow), Some(ClientAccess::User(user))) => allow.allows(user),
+        (Authentication::Link(_) | Authentication::Login(_), Some(ClientAccess::Public(paths))) => {
             paths.iter().all(|path| rule.public_paths.contains(path))
         }
         (Authentication::Link(_) | Authentication::Login(_), _) => {
-            matches!(visitor, Some(Visitor::Preflight))
+            matches!(visitor, Some(ClientAccess::Preflight))
         }
         (Authentication::Token | Authentication::Public | Authentication::Basic(_), _) => true,
     }
@@ -173,7 +182,7 @@ fn admit_user(allow: &AllowList, head: &mut RequestHead) -> Result<Identity, Den
 ///
 /// The entry node normally sends the client's address in a header. Version 0.1.0 nodes omit it for
 /// a client behind a trusted proxy, so any address in `X-Forwarded-For` could then be the client.
-fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
+fn client_addresses(fields: &Fields) -> Vec<Option<IpAddr>> {
     let reported = fields.get(rules::CLIENT_IP_HEADER).map(|client| Vec::from([address(client)]));
     reported.unwrap_or_else(|| {
         let forwarded =
@@ -184,7 +193,7 @@ fn clients(fields: &Fields) -> Vec<Option<IpAddr>> {
 }
 
 /// Creates the error response to a denied request.
-pub(super) fn refusal(
+pub(super) fn denial_response(
     request: Option<&RequestHead>,
     (reason, hint): RuleRejection,
 ) -> (ResponseHead, BytesMut) {

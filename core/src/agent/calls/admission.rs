@@ -1,8 +1,10 @@
 //! The start of a call, and the responses with which the agent refuses one.
 
 use super::access::{Admitted, Denial};
-use super::callers::{Callers, STOP_SENDING};
-use super::{Call, CallId, Examiner, PrefixRewrite, Request, access, capture_start, heads, link};
+use super::context::{CallContext, STOP_SENDING};
+use super::{
+    Call, CallId, MismatchDetector, PrefixRewrite, Request, access, capture_start, heads, link,
+};
 use crate::access::endpoints::passwords::{CheckStatus, PasswordCheck};
 use crate::access::endpoints::{RuleRejection, basic_challenge};
 use crate::access::login::wire;
@@ -28,10 +30,10 @@ use crate::proxy::call::{self, Record, ResponseProgress};
 use crate::proxy::local_response::Reply;
 use http::Method;
 
-impl Callers<'_> {
+impl CallContext<'_> {
     /// Handles a new call from the server. Returns it if it needs a connection to the service, and
     /// `None` if it has been refused or waits for a password check.
-    pub(crate) fn begin(
+    pub(crate) fn on_new_call(
         &mut self,
         tunnel: ConnId,
         key: ListenerKey,
@@ -45,7 +47,7 @@ impl Callers<'_> {
         let offers = !end && head.fields.get("upgrade").is_some();
         let upgrade = offers.then(|| to_usize(framing::upgrade_body_length(&head.fields)));
         let upgrade = upgrade.filter(|body| *body <= self.io.limits.replay_bytes);
-        let client = heads::connection(&head);
+        let client = heads::client_connection_id(&head);
         let selected = listener.routes.select(&head);
         let path_route = selected.ok().flatten();
         let backend = path_route.map_or(&listener.backend, |route| &route.backend);
@@ -63,7 +65,8 @@ impl Callers<'_> {
         };
         let mut allowed =
             allowed.and_then(|it| selected.and(Ok(it)).map_err(|why| Denial::Rule((why, None))));
-        let route = Route::new(listener, backend, backend.http2(&head.fields, upgrade.is_some()));
+        let route =
+            Route::new(listener, backend, backend.http2_transport(&head.fields, upgrade.is_some()));
         let is_captured = self.calls.recorder.is_some() && !is_tcp && is_match;
         let address = (is_captured || is_tcp)
             .then(|| client_address(&head).ip())
@@ -73,13 +76,17 @@ impl Callers<'_> {
             .flatten();
         let stripped = path_route.filter(|route| route.strip_prefix);
         let stripped = stripped.map(|route| Box::new(PrefixRewrite::new(&route.prefix, &head)));
-        let rewrite =
-            if is_tcp { None } else { heads::prepare(&mut head, upgrade.is_some(), backend) };
-        let mut record = self.calls.log_requests.then(|| Box::new(self.record(&head, route.http2)));
+        let host_rewrite = if is_tcp {
+            None
+        } else {
+            heads::prepare_request(&mut head, upgrade.is_some(), backend)
+        };
+        let mut log_record =
+            self.calls.log_requests.then(|| Box::new(self.new_log_record(&head, route.http2)));
         if let Some(stripped) = &stripped {
             stripped.request(&mut head);
         }
-        let tap = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
+        let capture = self.calls.recorder.as_mut().filter(|_| is_captured).and_then(|recorder| {
             let to = (listener, backend);
             let mut start = capture_start(self.io.now(), to, &head, route.http2, address);
             start.user.clone_from(&user);
@@ -89,9 +96,10 @@ impl Callers<'_> {
             rules.apply_to_request(&head.method, &mut head.fields);
         }
         let is_examined = self.calls.diagnose_services && !is_tcp && backend.in_process.is_none();
-        let examiner = if is_examined { Examiner::new(&head) } else { Examiner::Off };
-        if let Some(record) = &mut record {
-            record.subject = user;
+        let mismatch_detector =
+            if is_examined { MismatchDetector::new(&head) } else { MismatchDetector::Off };
+        if let Some(log_record) = &mut log_record {
+            log_record.subject = user;
         }
         let id = self.calls.insert(Box::new(Call {
             route,
@@ -99,20 +107,20 @@ impl Callers<'_> {
             tunnel: Some(tunnel),
             stream,
             tcp_client: address.filter(|_| is_tcp),
-            visitor: allowed.as_mut().ok().and_then(|admitted| admitted.visitor.take()),
+            client_access: allowed.as_mut().ok().and_then(|admitted| admitted.client_access.take()),
             is_resumable: false,
             retry_until: self.io.now() + backend.retry_for,
-            moved: 0,
+            bytes_transferred: 0,
             response: ResponseProgress::None,
             is_open_ended: false,
-            examiner,
-            continued: false,
+            mismatch_detector,
+            has_forwarded_continue: false,
             defers_end,
             deferred_end: None,
-            rewrite,
-            stripped,
-            record,
-            tap,
+            host_rewrite,
+            prefix_rewrite: stripped,
+            log_record,
+            capture,
         }));
         self.uplinks.send(self.io, tunnel, rpc::Input::Tag { stream, tag: id });
         match allowed.map(|admitted| admitted.password) {
@@ -123,7 +131,7 @@ impl Callers<'_> {
             _ if is_withdrawn => self.deny_tcp(id),
             Err(_) | Ok(Some(_)) if is_tcp => self.deny_tcp(id),
             Err(Denial::Rule(refused)) => self.deny(id, refused),
-            Err(Denial::Reply(reply, reason)) => self.answer(id, *reply, reason),
+            Err(Denial::Reply(reply, reason)) => self.send_local_response(id, *reply, reason),
             Ok(Some(check)) => return self.check_password(id, check),
             Ok(None) => return Some(id),
         }
@@ -149,7 +157,7 @@ impl Callers<'_> {
     /// Decides a call from the cache of passwords, or makes it wait for a hash.
     fn check_password(&mut self, id: CallId, check: Box<PasswordCheck>) -> Option<CallId> {
         match self.calls.passwords.check(self.io.now(), check, id) {
-            CheckStatus::Decided(decision) => return self.password_decided(id, decision),
+            CheckStatus::Decided(decision) => return self.on_password_checked(id, decision),
             CheckStatus::Waiting(Some(check)) => {
                 self.io.timers.schedule(Timer::Passwords, Some(check.deadline));
                 let message = Message::CheckPassword(check);
@@ -163,7 +171,7 @@ impl Callers<'_> {
 
     /// Handles the result of a call's password check. Returns the call if it needs a connection to
     /// the service.
-    pub(crate) fn password_decided(
+    pub(crate) fn on_password_checked(
         &mut self,
         id: CallId,
         decision: Result<(), Reason>,
@@ -178,7 +186,7 @@ impl Callers<'_> {
     }
 
     /// Creates the access log record for a request.
-    fn record(&self, head: &RequestHead, http2: bool) -> Record {
+    fn new_log_record(&self, head: &RequestHead, http2: bool) -> Record {
         let id = head.fields.get("x-request-id").map(text).unwrap_or_default();
         let mut record = Record::new(self.io.now(), id, Some(head.method.clone()));
         record.http2 = http2;
@@ -193,16 +201,16 @@ impl Callers<'_> {
     /// Responds to a denied call with an error, without contacting the service.
     fn deny(&mut self, id: CallId, (reason, hint): RuleRejection) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        let reply = access::refusal(call.request.head(), (reason, hint));
-        self.answer(id, reply, Some(reason));
+        let reply = access::denial_response(call.request.head(), (reason, hint));
+        self.send_local_response(id, reply, Some(reason));
     }
 
     /// Sends the agent's own response. With a `reason`, the call is logged as refused.
-    fn answer(&mut self, id: CallId, (head, bytes): Reply, reason: Option<Reason>) {
+    fn send_local_response(&mut self, id: CallId, (head, bytes): Reply, reason: Option<Reason>) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let is_head = call.request.head().is_some_and(|head| head.method == Method::HEAD);
         let end = is_head || bytes.is_empty();
-        if let Some(record) = &mut call.record {
+        if let Some(record) = &mut call.log_record {
             record.status = head.status.as_u16();
             record.bytes_out = if end { 0 } else { to_u64(bytes.len()) };
             record.refused_by = reason.map(|_| "access".into());
@@ -213,7 +221,7 @@ impl Callers<'_> {
             link::strip_response(&mut head.fields);
             recorder.response(tap, self.io.now(), &head, end);
             if !end {
-                recorder.data(tap, self.io.now(), Direction::Response, (&bytes, true));
+                recorder.record_data(tap, self.io.now(), Direction::Response, (&bytes, true));
             }
         });
         self.send(id, StreamEvent::Response { head, end });
@@ -228,7 +236,7 @@ impl Callers<'_> {
 
     /// Resets a denied TCP call, which cannot have an error response.
     fn deny_tcp(&mut self, id: CallId) {
-        if let Some(record) = self.calls.get_mut(id).and_then(|call| call.record.as_mut()) {
+        if let Some(record) = self.calls.get_mut(id).and_then(|call| call.log_record.as_mut()) {
             record.refused_by = Some("access".into());
         }
         self.reset(id, Reason::Forbidden, false);

@@ -14,7 +14,7 @@ pub(super) struct DeferredEnd {
     /// The stream event that ends the response.
     pub(super) event: StreamEvent,
     /// When the event must be sent even though the request is incomplete.
-    pub(super) due: Instant,
+    pub(super) deadline: Instant,
     since: Instant,
     /// The number of request body bytes that have arrived since the response ended.
     received: usize,
@@ -22,7 +22,7 @@ pub(super) struct DeferredEnd {
 
 impl DeferredEnd {
     pub(super) fn new(now: Instant, event: StreamEvent, limits: &Limits) -> Self {
-        Self { event, due: now + limits.linger_timeout, since: now, received: 0 }
+        Self { event, deadline: now + limits.linger_timeout, since: now, received: 0 }
     }
 
     /// Extends the deadline because `count` more bytes of the request body have arrived.
@@ -32,7 +32,8 @@ impl DeferredEnd {
         // waiting, so allow longer pauses.
         let is_late = now >= self.since + limits.linger_timeout / 2;
         let is_uploading = is_late || self.received > BUFFERED_MAX;
-        self.due = now + if is_uploading { limits.discard_timeout } else { limits.linger_timeout };
+        self.deadline =
+            now + if is_uploading { limits.discard_timeout } else { limits.linger_timeout };
     }
 }
 

@@ -16,34 +16,34 @@ use memchr::memmem;
 
 /// Examines the outcome of one call for signs of a [`Mismatch`].
 #[derive(Debug)]
-pub(super) enum Examiner {
+pub(super) enum MismatchDetector {
     /// The call is not examined, or no longer.
     Off,
     /// The response has not started.
     Waiting {
         /// Whether the request is for a development endpoint of Next.js.
-        is_next: bool,
+        is_nextjs: bool,
     },
     /// The response's status is that of a known rejection.
-    Reading(Box<Search>),
+    Reading(Box<SignatureSearch>),
 }
 
 /// A search for the [`SIGNATURES`] in a response body.
 #[derive(Debug)]
-pub(super) struct Search {
+pub(super) struct SignatureSearch {
     status: u16,
-    is_next: bool,
+    is_nextjs: bool,
     /// The signatures that are searched in addition to the usual ones.
-    weak: &'static [Signature],
+    weak_signatures: &'static [Signature],
     /// The end of the previous chunks, in case that a signature spans two chunks.
     tail: Vec<u8>,
     /// The number of bytes that may still be searched.
-    left: usize,
+    remaining: usize,
 }
 
 /// What the calls of one backend have shown so far.
 #[derive(Default, Debug)]
-pub(in crate::agent) struct Findings {
+pub(in crate::agent) struct Diagnostics {
     /// Whether the service has ever sent anything.
     has_responded: bool,
     /// Whether the service has ever sent a success response.
@@ -52,11 +52,11 @@ pub(in crate::agent) struct Findings {
     reported: Vec<Mismatch>,
 }
 
-impl Examiner {
+impl MismatchDetector {
     pub(super) fn new(head: &RequestHead) -> Self {
         let target = head.target();
         Self::Waiting {
-            is_next: target.starts_with(b"/_next/") || target.starts_with(b"/__nextjs"),
+            is_nextjs: target.starts_with(b"/_next/") || target.starts_with(b"/__nextjs"),
         }
     }
 
@@ -66,9 +66,9 @@ impl Examiner {
 
     /// Handles the headers of the final response.
     pub(super) fn response(&mut self, backend: &mut Backend, head: &ResponseHead) {
-        let Self::Waiting { is_next } = core::mem::replace(self, Self::Off) else { return };
-        backend.findings.has_responded = true;
-        backend.findings.has_succeeded |= head.status.is_success();
+        let Self::Waiting { is_nextjs } = core::mem::replace(self, Self::Off) else { return };
+        backend.diagnostics.has_responded = true;
+        backend.diagnostics.has_succeeded |= head.status.is_success();
         let status = head.status.as_u16();
         let is_suspect = match status {
             // Version 4 of webpack-dev-server sends only its message, with this status.
@@ -76,17 +76,24 @@ impl Examiner {
             _ => SIGNATURES.iter().any(|(own, ..)| *own == status),
         };
         if is_suspect {
-            let weak = if backend.findings.has_succeeded { &[] } else { WEAK_SIGNATURES };
-            let search = Search { status, is_next, weak, tail: Vec::new(), left: SEARCHED_BYTES };
+            let weak_signatures =
+                if backend.diagnostics.has_succeeded { &[] } else { WEAK_SIGNATURES };
+            let search = SignatureSearch {
+                status,
+                is_nextjs,
+                weak_signatures,
+                tail: Vec::new(),
+                remaining: SEARCHED_BYTES,
+            };
             *self = Self::Reading(Box::new(search));
         }
     }
 
     /// Handles a chunk of the response body.
-    pub(super) fn data(&mut self, io: &mut Io, backend: &mut Backend, bytes: &[u8]) {
+    pub(super) fn on_data(&mut self, io: &mut Io, backend: &mut Backend, bytes: &[u8]) {
         let Self::Reading(search) = self else { return };
         let found = search.feed(bytes);
-        if found.is_some() || search.left == 0 {
+        if found.is_some() || search.remaining == 0 {
             *self = Self::Off;
         }
         if let Some(mismatch) = found {
@@ -95,16 +102,16 @@ impl Examiner {
     }
 
     /// Handles an invalid response.
-    pub(super) fn defect(&self, io: &mut Io, backend: &mut Backend, defect: &Defect) {
-        let Self::Waiting { is_next } = *self else { return };
-        backend.findings.has_responded |= defect.cause != Cause::Silence;
+    pub(super) fn on_invalid_response(&self, io: &mut Io, backend: &mut Backend, defect: &Defect) {
+        let Self::Waiting { is_nextjs } = *self else { return };
+        backend.diagnostics.has_responded |= defect.cause != Cause::Silence;
         if defect.cause != Cause::StatusLine {
             return;
         }
         // An alert record starts with its type, 21, and the major version 3 (RFC 8446, section 5.1).
         if defect.word.starts_with("\\x15\\x03") {
             report(io, backend, Mismatch::ExpectsTls);
-        } else if is_next && defect.word == NEXT_REJECTION {
+        } else if is_nextjs && defect.word == NEXTJS_REJECTION {
             // Next.js rejects a WebSocket with the body alone.
             report(io, backend, Mismatch::Origin);
         }
@@ -112,14 +119,14 @@ impl Examiner {
 
     /// Handles a connection that was closed or reset before the response. Node.js and Python react
     /// in this way to a request on a TLS port.
-    pub(super) fn closed(&self, io: &mut Io, backend: &mut Backend) {
-        if matches!(self, Self::Waiting { .. }) && !backend.findings.has_responded {
+    pub(super) fn on_closed(&self, io: &mut Io, backend: &mut Backend) {
+        if matches!(self, Self::Waiting { .. }) && !backend.diagnostics.has_responded {
             report(io, backend, Mismatch::ClosesSilently);
         }
     }
 
     /// Handles a failure to connect.
-    pub(super) fn unreachable(&self, io: &mut Io, backend: &mut Backend, fault: Fault) {
+    pub(super) fn on_unreachable(&self, io: &mut Io, backend: &mut Backend, fault: Fault) {
         let (Self::Waiting { .. }, Fault::Tls(error)) = (self, fault) else { return };
         let mismatch = match error {
             TlsError::Clear | TlsError::Broken => Mismatch::NoTls,
@@ -136,19 +143,21 @@ impl Examiner {
     }
 }
 
-impl Search {
+impl SignatureSearch {
     fn feed(&mut self, bytes: &[u8]) -> Option<Mismatch> {
-        let bytes = bytes.get(..self.left).unwrap_or(bytes);
-        self.left -= bytes.len();
+        let bytes = bytes.get(..self.remaining).unwrap_or(bytes);
+        self.remaining -= bytes.len();
         self.tail.extend_from_slice(bytes);
-        if self.is_next && self.status == 403 && self.tail == NEXT_REJECTION.as_bytes() {
+        if self.is_nextjs && self.status == 403 && self.tail == NEXTJS_REJECTION.as_bytes() {
             return Some(Mismatch::Origin);
         }
-        if self.status == 400 && !self.weak.is_empty() && self.tail == AIOHTTP_REJECTION.as_bytes()
+        if self.status == 400
+            && !self.weak_signatures.is_empty()
+            && self.tail == AIOHTTP_REJECTION.as_bytes()
         {
             return Some(Mismatch::UntrustedProxy);
         }
-        let found = SIGNATURES.iter().chain(self.weak).find(|(status, text, _)| {
+        let found = SIGNATURES.iter().chain(self.weak_signatures).find(|(status, text, _)| {
             *status == self.status && memmem::find(&self.tail, text.as_bytes()).is_some()
         });
         self.tail = self.tail.split_off(self.tail.len().saturating_sub(SIGNATURE_MAX_BYTES));
@@ -168,10 +177,10 @@ fn report(io: &mut Io, backend: &mut Backend, mismatch: Mismatch) {
         Mismatch::NoTls | Mismatch::UntrustedCertificate | Mismatch::CertificateName => !is_plain,
     };
     let kind = if mismatch == Mismatch::ClosesSilently { Mismatch::ExpectsTls } else { mismatch };
-    if applies && !backend.findings.reported.contains(&kind) {
-        backend.findings.reported.push(kind);
+    if applies && !backend.diagnostics.reported.contains(&kind) {
+        backend.diagnostics.reported.push(kind);
         let (endpoint, service) = (backend.endpoint.clone(), backend.name.clone());
-        let role = backend.findings.role;
+        let role = backend.diagnostics.role;
         io.events.push(Event::ServiceMismatch { endpoint, service, mismatch, role });
     }
 }
@@ -214,7 +223,7 @@ const WEAK_SIGNATURES: &[Signature] = &[
 /// The whole body with which Home Assistant rejects an unknown proxy. It is also generic.
 const AIOHTTP_REJECTION: &str = "400: Bad Request";
 /// The whole body with which Next.js rejects another origin.
-const NEXT_REJECTION: &str = "Unauthorized";
+const NEXTJS_REJECTION: &str = "Unauthorized";
 /// An upper bound on the length of a signature.
 const SIGNATURE_MAX_BYTES: usize = 64;
 /// How much of a body is searched. The error page of Rails starts with several KiB of styles.

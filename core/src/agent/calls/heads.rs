@@ -11,12 +11,12 @@ use crate::protocols::http1::rules;
 /// Prepares request headers for the service: strips hop-by-hop and Pico's internal headers, and
 /// sets `Host` as the backend is configured. If `Host` is rewritten, returns the mapping that
 /// translates the response headers back.
-pub(super) fn prepare(
+pub(super) fn prepare_request(
     head: &mut RequestHead,
     upgrade: bool,
     backend: &Backend,
 ) -> Option<Box<HostRewrite>> {
-    strip(&mut head.fields, upgrade);
+    strip_internal_headers(&mut head.fields, upgrade);
     if let Some(host) = &backend.host {
         let tls = backend.transport != Transport::Plain;
         let rewrite = HostRewrite::request(head, host, &backend.authority, tls);
@@ -34,7 +34,7 @@ pub(super) fn prepare(
 
 /// Prepares the headers of a replay, whose `Host` has been rewritten already or edited on purpose.
 pub(super) fn prepare_replay(head: &mut RequestHead, backend: &Backend) {
-    strip(&mut head.fields, false);
+    strip_internal_headers(&mut head.fields, false);
     if head.fields.get("host").is_none() {
         head.fields.push_front(b"Host", backend.authority.as_bytes());
     }
@@ -42,7 +42,7 @@ pub(super) fn prepare_replay(head: &mut RequestHead, backend: &Backend) {
 
 /// Removes hop-by-hop and Pico's internal headers, but keeps `TE: trailers`.
 #[inline]
-fn strip(fields: &mut Fields, upgrade: bool) {
+fn strip_internal_headers(fields: &mut Fields, upgrade: bool) {
     let trailers = rules::keeps_trailers(fields);
     rules::strip_fields(fields, upgrade, rules::is_pico_header);
     if trailers {
@@ -61,7 +61,7 @@ fn forward_as_local(fields: &mut Fields, host: &str, tls: bool) {
 
 /// Returns the ID of the client's connection, if the request uses connection-bound authentication
 /// such as NTLM.
-pub(super) fn connection(head: &RequestHead) -> Option<u64> {
+pub(super) fn client_connection_id(head: &RequestHead) -> Option<u64> {
     let text = head.fields.get(rules::CONNECTION_ID_HEADER)?;
     u64::from_str_radix(core::str::from_utf8(text).ok()?, 16).ok()
 }

@@ -11,9 +11,9 @@ pub(super) struct HostRewrite {
     /// The scheme of the URL that the client requested.
     scheme: Vec<u8>,
     /// The host and port of the URL that the client requested.
-    client: Vec<u8>,
+    client_host: Vec<u8>,
     /// The `Host` value that is sent to the service.
-    service: String,
+    service_host: String,
     /// The service's port, such as `:8080`. The service may add it to the URLs in its response even
     /// if the `Host` header has no port.
     port: Vec<u8>,
@@ -42,20 +42,22 @@ impl HostRewrite {
         fields.push_front(b"Host", host.as_bytes());
         let client = client.filter(|client| scheme.len() + client.len() <= ORIGIN_MAX)?;
         let port = split_host(address.as_bytes()).1.to_vec();
-        let mut rewrite = Self { scheme, client, service: host.into(), port, is_origin: false };
+        let mut rewrite =
+            Self { scheme, client_host: client, service_host: host.into(), port, is_origin: false };
         let own = |url: &[u8]| {
             let (scheme, host, rest) = split_url(url)?;
             // Use the scheme on which the service is reached, because the service would treat a URL
             // with another scheme as cross-origin.
-            let own = is(scheme, &rewrite.scheme) && is(bare(host), bare(&rewrite.client));
+            let own = is(scheme, &rewrite.scheme)
+                && is(strip_default_port(host), strip_default_port(&rewrite.client_host));
             let service = if tls { &b"https://"[..] } else { b"http://" };
-            own.then(|| [service, rewrite.service.as_bytes(), rest].concat())
+            own.then(|| [service, rewrite.service_host.as_bytes(), rest].concat())
         };
         let is_origin = fields.get("origin").is_none_or(|origin| own(origin).is_some());
         fields.rewrite(|name, value| {
             let holds_url = is(name, b"origin") || is(name, b"referer") || is(name, b"destination");
             if is(name, b"if") {
-                Some(bracketed(value, own))
+                Some(rewrite_bracketed_urls(value, own))
             } else {
                 holds_url.then(|| own(value))?
             }
@@ -69,9 +71,9 @@ impl HostRewrite {
     pub(super) fn response(&self, head: &mut ResponseHead) {
         head.fields.rewrite(|name, value| {
             if is(name, b"set-cookie") {
-                self.cookie(value)
+                self.rewrite_cookie_domain(value)
             } else if is(name, b"link") {
-                Some(bracketed(value, |url| self.url(url)))
+                Some(rewrite_bracketed_urls(value, |url| self.url(url)))
             } else if is(name, b"refresh") {
                 // A `Refresh` value looks like `5; url=...`. Skip the delay and any `url=` prefix
                 // to find the start of the URL.
@@ -90,24 +92,24 @@ impl HostRewrite {
     /// URLs.
     fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
         let (_, host, rest) = split_url(url)?;
-        let (name, port) = split_host(bare(host));
-        let sent_port = split_host(bare(self.service.as_bytes())).1;
+        let (name, port) = split_host(strip_default_port(host));
+        let sent_port = split_host(strip_default_port(self.service_host.as_bytes())).1;
         let own = self.is_own(name) && (port == sent_port || port == self.port);
-        own.then(|| [&self.scheme, &b"://"[..], &self.client, rest].concat())
+        own.then(|| [&self.scheme, &b"://"[..], &self.client_host, rest].concat())
     }
 
     /// Returns `true` if `name` is the service's host name. All loopback names are treated as
     /// equivalent.
     fn is_own(&self, name: &[u8]) -> bool {
-        let own = split_host(self.service.as_bytes()).0;
+        let own = split_host(self.service_host.as_bytes()).0;
         let is_loopback = |name| LOOPBACK.iter().any(|known| is(name, known));
         is(name, own) || is_loopback(name) && is_loopback(own)
     }
 
     /// Rewrites a cookie's `Domain` attribute to the host that the client requested. Applies only
     /// if the domain matches the service's host but not the requested host.
-    fn cookie(&self, value: &[u8]) -> Option<Vec<u8>> {
-        let own = split_host(self.service.as_bytes()).0;
+    fn rewrite_cookie_domain(&self, value: &[u8]) -> Option<Vec<u8>> {
+        let own = split_host(self.service_host.as_bytes()).0;
         let is_above = |domain: &[u8]| {
             let dots = memchr::memchr_iter(b'.', own);
             dots.filter_map(|at| own.get(at + 1..)).any(|above| is(above, domain))
@@ -116,20 +118,20 @@ impl HostRewrite {
             let mut parts = attribute.splitn(2, |b| *b == b'=').map(<[u8]>::trim_ascii);
             let (Some(name), Some(domain)) = (parts.next(), parts.next()) else { return false };
             let domain = domain.strip_prefix(b".").unwrap_or(domain);
-            let client = split_host(&self.client).0.to_ascii_lowercase();
+            let client = split_host(&self.client_host).0.to_ascii_lowercase();
             let covers = client.ends_with(&[b".", &domain.to_ascii_lowercase()[..]].concat());
             is(name, b"domain") && (self.is_own(domain) || is_above(domain) && !covers)
         };
         let mut parts: Vec<&[u8]> = value.split(|b| *b == b';').collect();
         let at = parts.iter().skip(1).rposition(|attribute| is_ours(attribute))? + 1;
-        let rewrite = [b" domain=", split_host(&self.client).0].concat();
+        let rewrite = [b" domain=", split_host(&self.client_host).0].concat();
         *parts.get_mut(at)? = &rewrite;
         Some(parts.join(&b';'))
     }
 }
 
 /// Applies `change` to each URL that follows a `<` in a header value, as in `Link` and `If`.
-fn bracketed(value: &[u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Vec<u8> {
+fn rewrite_bracketed_urls(value: &[u8], change: impl Fn(&[u8]) -> Option<Vec<u8>>) -> Vec<u8> {
     let parts = value.split(|b| *b == b'<');
     parts.map(|part| change(part).unwrap_or_else(|| part.to_vec())).collect::<Vec<_>>().join(&b'<')
 }
@@ -145,7 +147,7 @@ pub(super) fn split_url(url: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
 }
 
 /// Strips a default port (`:80` or `:443`) from an authority.
-pub(super) fn bare(authority: &[u8]) -> &[u8] {
+pub(super) fn strip_default_port(authority: &[u8]) -> &[u8] {
     let usual = [&b":80"[..], b":443"];
     usual.iter().find_map(|port| authority.strip_suffix(*port)).unwrap_or(authority)
 }
@@ -267,7 +269,7 @@ mod tests {
             ("app.corp.test", "orp.test", "orp.test"),
             ("app.example.com", "example.com", "example.com"),
         ] {
-            rewrite.service = service.into();
+            rewrite.service_host = service.into();
             let cookie = answer(&rewrite, "Set-Cookie", &alloc::format!("a=b; domain={domain}"));
             assert_eq!(cookie.strip_prefix("a=b; domain="), Some(becomes));
         }

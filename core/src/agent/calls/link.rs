@@ -13,7 +13,7 @@ use http::Method;
 
 /// What a request has presented, in place of the secrets themselves.
 #[derive(Clone, Copy, Debug)]
-pub enum Presented {
+pub enum PresentedSecret {
     /// The request is for the link's path, with the right key or without it.
     Key(bool),
     /// The request is for the service, with the right cookie or without it.
@@ -22,7 +22,7 @@ pub enum Presented {
 
 /// Compares a request's secrets with the link, and removes them from the request. This must precede
 /// everything that logs, captures or forwards the request.
-pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> Presented {
+pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> PresentedSecret {
     let name = if is_https(&head.fields) { SECURE_COOKIE } else { COOKIE };
     let pairs = head.fields.all("cookie").flat_map(|list| list.split(|byte| *byte == b';'));
     // A sibling host can add a cookie with the plain name, which must not lock the client out.
@@ -39,27 +39,27 @@ pub fn take_secrets(link: &PrivateLink, head: &mut RequestHead) -> Presented {
     let rest = head.target().strip_prefix(PrivateLink::PATH.as_bytes());
     let rest = rest.filter(|rest| !rest.first().is_some_and(u8::is_ascii_alphanumeric));
     if rest.is_none() && !link.is_key_in(head.target()) {
-        return Presented::Cookie(has_cookie);
+        return PresentedSecret::Cookie(has_cookie);
     }
     let query = rest.and_then(|rest| rest.strip_prefix(b"?")).unwrap_or_default();
     let mut parameters = query.split(|byte| *byte == b'&');
     let key = parameters.find_map(|parameter| parameter.strip_prefix(b"key="));
     let has_key = key.is_some_and(|key| link.has_key(key));
     head.set_target(PrivateLink::PATH.as_bytes());
-    Presented::Key(has_key)
+    PresentedSecret::Key(has_key)
 }
 
 /// Answers a request for the link's path.
-pub(super) fn open(
+pub(super) fn exchange_key(
     link: &PrivateLink,
     has_key: bool,
     fields: &Fields,
     now: Option<UnixTime>,
 ) -> Denial {
     match link.seconds_left(now) {
-        _ if !has_key => refusal(fields, INVALID),
+        _ if !has_key => forbidden_response(fields, INVALID),
         Some(left) => redirect(link, fields, left),
-        None => refusal(fields, EXPIRED),
+        None => forbidden_response(fields, EXPIRED),
     }
 }
 
@@ -78,7 +78,7 @@ pub(super) fn check(
         Some(_) if is_forged(head, cors_preflight) => CROSS_ORIGIN,
         Some(_) => return Ok(()),
     };
-    Err(refusal(&head.fields, problem))
+    Err(forbidden_response(&head.fields, problem))
 }
 
 /// Removes the headers with which a service would replace or delete the link's cookie.
@@ -153,7 +153,7 @@ fn redirect(link: &PrivateLink, request: &Fields, seconds: u64) -> Denial {
 
 /// Creates a 403 response. The agent renders the page itself and omits `x-pico-error`, because a
 /// node would replace the response with a page about tokens.
-fn refusal(request: &Fields, Problem { title, page, error }: Problem) -> Denial {
+fn forbidden_response(request: &Fields, DenialText { title, page, error }: DenialText) -> Denial {
     let id = request.get("x-request-id").map(text).unwrap_or_default();
     let reply = if is_navigation(request) {
         let codes = Reason::Forbidden.codes();
@@ -175,33 +175,33 @@ fn finish(mut reply: local_response::Reply, reason: Option<Reason>) -> Denial {
 
 /// Why a request is refused: the title and text of a page, and the message for programs.
 #[derive(Clone, Copy)]
-struct Problem {
+struct DenialText {
     title: &'static str,
     page: &'static str,
     error: &'static str,
 }
 
-const PRIVATE: Problem = Problem {
+const PRIVATE: DenialText = DenialText {
     title: "This site is private",
     page: "Open the link that its owner sent you, or ask for a new link. Your browser must accept \
            cookies from this site.",
     error: "this endpoint is private; open its link, and send the cookie that the link sets",
 };
-const FRAMED: Problem = Problem {
+const FRAMED: DenialText = DenialText {
     page: "A private site does not work in a frame on another site. Open its link in a new tab.",
     ..PRIVATE
 };
-const INVALID: Problem = Problem {
+const INVALID: DenialText = DenialText {
     title: "This link is not valid",
     page: "The link is incomplete or has been replaced. Ask the site's owner for a new link.",
     error: "the link is incomplete or has been replaced; ask for a new link",
 };
-const EXPIRED: Problem = Problem {
+const EXPIRED: DenialText = DenialText {
     title: "This link has expired",
     page: "Ask the site's owner for a new link.",
     error: "the link has expired; ask for a new link",
 };
-const CROSS_ORIGIN: Problem = Problem {
+const CROSS_ORIGIN: DenialText = DenialText {
     title: "Access denied",
     page: "This site is private, and does not accept forms from other sites.",
     error: "this endpoint is private, and does not accept this request from another origin",

@@ -5,7 +5,7 @@
 
 mod access;
 mod admission;
-mod callers;
+mod context;
 mod deferred_end;
 mod diagnosis;
 mod heads;
@@ -17,13 +17,13 @@ mod request;
 mod response;
 mod retry;
 
-pub(super) use callers::Callers;
-pub(super) use diagnosis::Findings;
+pub(super) use context::CallContext;
+pub(super) use diagnosis::Diagnostics;
 pub(super) use request::Request;
 
 use super::backends::{Backend, BackendKey};
 use super::capture::exchange::{Start, copy_request};
-use super::capture::{Direction, Recorder, Tap};
+use super::capture::{CallCapture, Direction, Recorder};
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey};
 use super::options::Options;
@@ -43,7 +43,7 @@ use crate::protocols::head::{Fields, RequestHead};
 use crate::protocols::resume::ResumeReason;
 use crate::proxy::call::{BUSY_BYTES, Record, ResponseProgress};
 use deferred_end::DeferredEnd;
-use diagnosis::Examiner;
+use diagnosis::MismatchDetector;
 use host_rewrite::HostRewrite;
 use prefix_rewrite::PrefixRewrite;
 
@@ -62,9 +62,9 @@ pub(super) struct Calls {
     /// had already queued for them lack the call ID, so they are matched by stream ID here.
     untagged: Vec<(StreamId, CallId)>,
     /// Tunnels on which a call has just transferred another `BUSY_BYTES`.
-    busy: VecDeque<ConnId>,
+    busy_tunnels: VecDeque<ConnId>,
     /// Listeners whose service has just left a connection attempt unanswered.
-    pub(super) unanswered: Vec<(ListenerKey, Fault)>,
+    pub(super) unresponsive_listeners: Vec<(ListenerKey, Fault)>,
     /// The calls that wait for a password hash.
     pub(super) passwords: PasswordChecker<CallId>,
     /// The calls that wait for their service to accept connections again (`service.retry-for`),
@@ -97,33 +97,33 @@ pub(super) struct Call {
     /// The client of a TCP call, if it is known.
     tcp_client: Option<IpAddr>,
     /// How the call has passed the listener's rule, or that it is an exempt preflight.
-    visitor: Option<Box<access::Visitor>>,
+    client_access: Option<Box<access::ClientAccess>>,
     /// Whether the call carries a resumable connection, whose session counts the transferred bytes.
     pub(super) is_resumable: bool,
     /// The time after which a failure to connect to the service is final.
     retry_until: Instant,
     /// Body bytes transferred in both directions. Each time the count reaches `BUSY_BYTES`, it
     /// restarts and the call's tunnel is reported as busy with a large body.
-    moved: u64,
+    bytes_transferred: u64,
     /// How much of the response has been forwarded.
     response: ResponseProgress,
     /// Whether the response is open-ended, so that the client normally ends the call by leaving.
     is_open_ended: bool,
-    examiner: Examiner,
+    mismatch_detector: MismatchDetector,
     /// Whether `100 Continue` has been forwarded. Some clients wait for it before they send a body.
-    continued: bool,
+    has_forwarded_continue: bool,
     /// Whether the end of the response must wait for the end of the request.
     defers_end: bool,
     deferred_end: Option<Box<DeferredEnd>>,
     /// How the request's `Host` header was rewritten, so that URLs and cookies in the response
     /// headers can be translated back.
-    rewrite: Option<Box<HostRewrite>>,
+    host_rewrite: Option<Box<HostRewrite>>,
     /// The prefix that a route has removed from the path, which the response headers need.
-    stripped: Option<Box<PrefixRewrite>>,
+    prefix_rewrite: Option<Box<PrefixRewrite>>,
     /// The access log record, if request logging is enabled.
-    record: Option<Box<Record>>,
+    log_record: Option<Box<Record>>,
     /// The capture state, if the call is captured for the inspector.
-    tap: Option<Box<Tap>>,
+    capture: Option<Box<CallCapture>>,
 }
 
 impl Calls {
@@ -132,8 +132,8 @@ impl Calls {
             ids: ConnIds::new(Side::Dialed),
             all: ConnMap::new(),
             untagged: Vec::new(),
-            busy: VecDeque::new(),
-            unanswered: Vec::new(),
+            busy_tunnels: VecDeque::new(),
+            unresponsive_listeners: Vec::new(),
             passwords: PasswordChecker::new(),
             held: SortedMap::new(),
             recorder: options.capture.map(|options| Box::new(Recorder::new(options))),
@@ -151,19 +151,19 @@ impl Calls {
     }
 
     /// Adds the calls in flight and the outcomes of finished calls to `status`.
-    pub(super) fn count(&self, status: &mut Status) {
+    pub(super) fn add_to_status(&self, status: &mut Status) {
         status.in_flight += self.len();
         status.held += self.held.values().map(VecDeque::len).sum::<usize>();
         status.outcomes.add(&self.outcomes);
     }
 
     /// Returns `true` if a listener has calls in flight.
-    pub(super) fn any_of(&self, listener: ListenerKey) -> bool {
+    pub(super) fn has_calls_for_listener(&self, listener: ListenerKey) -> bool {
         self.all.iter().any(|(_, call)| call.route.listener == listener)
     }
 
     /// Returns `true` if a backend has calls in flight.
-    pub(super) fn any_to(&self, backend: BackendKey) -> bool {
+    pub(super) fn has_calls_for_backend(&self, backend: BackendKey) -> bool {
         self.all.iter().any(|(_, call)| call.route.backend == backend)
     }
 
@@ -183,7 +183,7 @@ impl Calls {
     }
 
     /// Returns the calls of a listener's clients whose credentials `rule` does not accept.
-    pub(super) fn barred_by(
+    pub(super) fn unauthorized_by(
         &self,
         key: ListenerKey,
         rule: &Rule,
@@ -191,7 +191,7 @@ impl Calls {
     ) -> Vec<CallId> {
         let own = self.all.iter().filter(|(_, call)| call.route.listener == key);
         own.filter(|(_, call)| {
-            call.tunnel.is_some() && !access::may_continue(rule, call.visitor.as_deref(), now)
+            call.tunnel.is_some() && !access::may_continue(rule, call.client_access.as_deref(), now)
         })
         .map(|(id, _)| CallId(id))
         .collect()
@@ -214,7 +214,7 @@ impl Calls {
 
     /// Returns the next tunnel that has been found to be busy with a large body.
     pub(super) fn next_busy_tunnel(&mut self) -> Option<ConnId> {
-        self.busy.pop_front()
+        self.busy_tunnels.pop_front()
     }
 
     /// Counts request body bytes, and returns the call if it expects any.
@@ -226,15 +226,15 @@ impl Calls {
         end: bool,
     ) -> Option<&mut Call> {
         let call = self.all.get_mut(id.0).filter(|call| !call.request.is_complete())?;
-        if let (Some(tap), Some(recorder)) = (&mut call.tap, &mut self.recorder) {
-            recorder.data(tap, io.now(), Direction::Request, (bytes, end));
+        if let (Some(tap), Some(recorder)) = (&mut call.capture, &mut self.recorder) {
+            recorder.record_data(tap, io.now(), Direction::Request, (bytes, end));
         }
         let count = bytes.len();
-        self.busy.extend(call.count_body(count));
+        self.busy_tunnels.extend(call.count_body(count));
         if let Some(end) = &mut call.deferred_end {
             end.on_received(io.now(), count, &io.limits);
         }
-        if let Some(record) = call.record.as_mut().filter(|_| !call.is_resumable) {
+        if let Some(record) = call.log_record.as_mut().filter(|_| !call.is_resumable) {
             record.bytes_in = record.bytes_in.saturating_add(to_u64(count));
         }
         Some(call)
@@ -242,7 +242,7 @@ impl Calls {
 
     /// Adds the bytes of a resumable connection to the access log record of its current call.
     pub(super) fn count_payload(&mut self, id: Option<CallId>, received: usize, sent: usize) {
-        if let Some(record) = id.and_then(|id| self.get_mut(id)?.record.as_mut()) {
+        if let Some(record) = id.and_then(|id| self.get_mut(id)?.log_record.as_mut()) {
             record.bytes_in = record.bytes_in.saturating_add(to_u64(received));
             record.bytes_out = record.bytes_out.saturating_add(to_u64(sent));
         }
@@ -256,13 +256,15 @@ impl Calls {
         direction: Direction,
         fields: &Fields,
     ) {
-        self.capture(id, |recorder, tap| recorder.trailers(tap, io.now(), direction, fields));
+        self.capture(id, |recorder, tap| {
+            recorder.record_trailers(tap, io.now(), direction, fields)
+        });
     }
 
     /// Runs `record` if the call is captured.
-    fn capture(&mut self, id: CallId, record: impl FnOnce(&mut Recorder, &mut Tap)) {
+    fn capture(&mut self, id: CallId, record: impl FnOnce(&mut Recorder, &mut CallCapture)) {
         if let Some(recorder) = &mut self.recorder
-            && let Some(tap) = self.all.get_mut(id.0).and_then(|call| call.tap.as_mut())
+            && let Some(tap) = self.all.get_mut(id.0).and_then(|call| call.capture.as_mut())
         {
             record(recorder, tap);
         }
@@ -284,9 +286,9 @@ impl Calls {
     }
 
     /// Counts a call that has been removed, and ends its capture.
-    fn conclude(&mut self, io: &mut Io, id: CallId, call: &mut Call, reason: Option<Reason>) {
+    fn record_outcome(&mut self, io: &mut Io, id: CallId, call: &mut Call, reason: Option<Reason>) {
         if let Some(recorder) = &mut self.recorder
-            && let Some(tap) = call.tap.take()
+            && let Some(tap) = call.capture.take()
         {
             recorder.finish(*tap, io.now(), reason);
         }
@@ -296,10 +298,10 @@ impl Calls {
         }
         match reason.filter(|_| call.response < ResponseProgress::Ended) {
             Some(reason) if call.is_resumable && ResumeReason::Moved.matches(reason) => {
-                self.outcomes.answered += 1;
+                self.outcomes.completed += 1;
             }
             Some(reason) => self.outcomes.failed.add(reason, 1),
-            None => self.outcomes.answered += 1,
+            None => self.outcomes.completed += 1,
         }
     }
 }
@@ -311,7 +313,7 @@ impl Call {
     }
 
     /// Returns `true` if the request and the response are both complete.
-    pub(super) fn is_over(&self) -> bool {
+    pub(super) fn is_finished(&self) -> bool {
         self.response == ResponseProgress::Ended && self.request.is_complete()
     }
 
@@ -324,18 +326,18 @@ impl Call {
 
     /// Counts transferred body bytes, and returns the call's tunnel after every `BUSY_BYTES`.
     fn count_body(&mut self, count: usize) -> Option<ConnId> {
-        self.moved = self.moved.saturating_add(to_u64(count));
-        if self.moved < BUSY_BYTES {
+        self.bytes_transferred = self.bytes_transferred.saturating_add(to_u64(count));
+        if self.bytes_transferred < BUSY_BYTES {
             return None;
         }
-        self.moved = 0;
+        self.bytes_transferred = 0;
         self.tunnel
     }
 }
 
 /// Describes a request for the inspector, which never receives the values of header rules.
 fn capture_start(
-    at: Instant,
+    time: Instant,
     (listener, backend): (&Listener, &Backend),
     head: &RequestHead,
     http2: bool,
@@ -346,7 +348,7 @@ fn capture_start(
         rules.apply_masked(&mut masked.fields);
     }
     Start {
-        at,
+        time,
         endpoint: listener.endpoint.clone(),
         service: backend.name.clone(),
         origin: backend.origin(),

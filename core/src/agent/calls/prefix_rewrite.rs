@@ -1,6 +1,6 @@
 //! Removes a route's prefix from a request, and adds it to the paths in the response headers.
 
-use super::host_rewrite::{bare, split_url};
+use super::host_rewrite::{split_url, strip_default_port};
 use crate::access::endpoints::prefix::PathPrefix;
 use crate::basics::prelude::*;
 use crate::protocols::head::{RequestHead, ResponseHead};
@@ -11,11 +11,11 @@ use crate::protocols::http1::rules::is;
 pub(super) struct PrefixRewrite {
     prefix: PathPrefix,
     /// The value of `X-Forwarded-Prefix`: the prefix, after that of a trusted proxy.
-    forwarded: Vec<u8>,
+    forwarded_prefix: Vec<u8>,
     /// The host and port that the client requested.
     host: Vec<u8>,
     /// The path of the request without the prefix, which is empty for the prefix itself.
-    rest: Vec<u8>,
+    stripped_path: Vec<u8>,
 }
 
 impl PrefixRewrite {
@@ -29,9 +29,9 @@ impl PrefixRewrite {
         let outer = outer.map_or(&[][..], |outer| outer.strip_suffix(b"/").unwrap_or(outer));
         Self {
             prefix: prefix.clone(),
-            forwarded: [outer, prefix.as_str().as_bytes()].concat(),
+            forwarded_prefix: [outer, prefix.as_str().as_bytes()].concat(),
             host: host.unwrap_or_default().to_vec(),
-            rest: path(prefix.split(origin_form(head)).1).to_vec(),
+            stripped_path: path(prefix.split(origin_form(head)).1).to_vec(),
         }
     }
 
@@ -41,14 +41,14 @@ impl PrefixRewrite {
         let slash: &[u8] = if rest.starts_with(b"/") { b"" } else { b"/" };
         let target = [slash, rest].concat();
         head.set_target(&target);
-        head.fields.set(b"X-Forwarded-Prefix", &self.forwarded);
+        head.fields.set(b"X-Forwarded-Prefix", &self.forwarded_prefix);
     }
 
     /// Adds the prefix to redirects and to the paths of cookies.
     pub(super) fn response(&self, head: &mut ResponseHead) {
         head.fields.rewrite(|name, value| {
             if is(name, b"set-cookie") {
-                self.cookie(value)
+                self.rewrite_cookie_path(value)
             } else {
                 (is(name, b"location") || is(name, b"content-location")).then(|| self.url(value))?
             }
@@ -59,24 +59,27 @@ impl PrefixRewrite {
     fn url(&self, url: &[u8]) -> Option<Vec<u8>> {
         let prefix = self.prefix.as_str().as_bytes();
         let target = match split_url(url) {
-            Some((_, host, target)) => is(bare(host), bare(&self.host)).then_some(target)?,
+            Some((_, host, target)) => {
+                is(strip_default_port(host), strip_default_port(&self.host)).then_some(target)?
+            }
             None if url.starts_with(b"/") => url,
             None => {
                 // A client at `/api` would resolve a relative path against `/` instead of `/api/`.
                 let first = path(url).split(|byte| *byte == b'/').next()?;
-                let escapes = self.rest.is_empty() && !first.is_empty() && !first.contains(&b':');
+                let escapes =
+                    self.stripped_path.is_empty() && !first.is_empty() && !first.contains(&b':');
                 return escapes.then(|| [prefix, b"/", url].concat());
             }
         };
         // This is the redirect from `/api/api` to `/api/api/`, which only seems to have the prefix.
-        let adds_slash = path(target).strip_suffix(b"/") == Some(self.rest.as_slice());
+        let adds_slash = path(target).strip_suffix(b"/") == Some(self.stripped_path.as_slice());
         let origin = url.strip_suffix(target)?;
         (adds_slash || !self.has_prefix(path(target))).then(|| [origin, prefix, target].concat())
     }
 
     /// Adds the prefix to a cookie's `Path` attribute. A cookie for `/` stays visible to all
     /// routes, because a frontend often reads the cookies of its API.
-    fn cookie(&self, value: &[u8]) -> Option<Vec<u8>> {
+    fn rewrite_cookie_path(&self, value: &[u8]) -> Option<Vec<u8>> {
         let mut parts: Vec<&[u8]> = value.split(|byte| *byte == b';').collect();
         let (part, path) = parts.iter_mut().skip(1).rev().find_map(|part| {
             let attribute: &[u8] = part;
@@ -94,9 +97,9 @@ impl PrefixRewrite {
 
     /// Returns `true` if the service has added the prefix itself, as `X-Forwarded-Prefix` asks.
     fn has_prefix(&self, path: &[u8]) -> bool {
-        [self.prefix.as_str().as_bytes(), self.forwarded.as_slice()].into_iter().any(|prefix| {
-            path.strip_prefix(prefix).is_some_and(|rest| matches!(rest, [] | [b'/', ..]))
-        })
+        [self.prefix.as_str().as_bytes(), self.forwarded_prefix.as_slice()].into_iter().any(
+            |prefix| path.strip_prefix(prefix).is_some_and(|rest| matches!(rest, [] | [b'/', ..])),
+        )
     }
 }
 

@@ -1,6 +1,6 @@
 //! Calls that the inspector starts. They have no tunnel, and their responses are only captured.
 
-use super::{Call, CallId, Callers, Request};
+use super::{Call, CallContext, CallId, Request};
 use crate::agent::capture::exchange::Replay;
 use crate::agent::in_process::client_address;
 use crate::agent::io::Timer;
@@ -17,13 +17,13 @@ use crate::proxy::call::ResponseProgress;
 
 /// Sends a request to a listener's service, regardless of its access rule and of a pause. Reports a
 /// refusal if the listener no longer exists or the call cannot be captured.
-pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, replay: Replay) {
+pub(in crate::agent) fn start(services: &mut Services, cx: &mut CallContext<'_>, replay: Replay) {
     let Replay { ids, endpoint, service, mut head, body, trailers } = replay;
     let end = body.is_empty() && trailers.is_none();
     let call = cx.listeners.find_http(&endpoint, &service, &head).and_then(|backend| {
         let listener = cx.listeners.get(backend.key.listener);
         super::heads::prepare_replay(&mut head, backend);
-        let route = Route::new(listener, backend, backend.http2(&head.fields, false));
+        let route = Route::new(listener, backend, backend.http2_transport(&head.fields, false));
         let mut start =
             super::capture_start(cx.io.now(), (listener, backend), &head, route.http2, None);
         start.replay = Some(ids);
@@ -38,20 +38,20 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
             tunnel: None,
             stream: StreamId(0),
             tcp_client: None,
-            visitor: None,
+            client_access: None,
             is_resumable: false,
             retry_until: cx.io.now() + backend.retry_for,
-            moved: 0,
+            bytes_transferred: 0,
             response: ResponseProgress::None,
             is_open_ended: false,
-            examiner: super::Examiner::Off,
-            continued: false,
+            mismatch_detector: super::MismatchDetector::Off,
+            has_forwarded_continue: false,
             defers_end: false,
             deferred_end: None,
-            rewrite: None,
-            stripped: None,
-            record: None,
-            tap: Some(tap),
+            host_rewrite: None,
+            prefix_rewrite: None,
+            log_record: None,
+            capture: Some(tap),
         })
     });
     let Some(call) = call else {
@@ -83,7 +83,7 @@ pub(in crate::agent) fn start(services: &mut Services, cx: &mut Callers<'_>, rep
 /// Aborts a replay, as the server would abort a call.
 pub(in crate::agent) fn abort(
     services: &mut Services,
-    cx: &mut Callers<'_>,
+    cx: &mut CallContext<'_>,
     id: CallId,
     reason: Reason,
 ) {
@@ -93,7 +93,7 @@ pub(in crate::agent) fn abort(
 /// Aborts the replays of one listener, or of all listeners.
 pub(in crate::agent) fn abort_all(
     services: &mut Services,
-    cx: &mut Callers<'_>,
+    cx: &mut CallContext<'_>,
     listener: Option<ListenerKey>,
 ) {
     for id in cx.calls.replays.iter().copied().collect::<Vec<_>>() {

@@ -11,13 +11,13 @@ use core::net::SocketAddr;
 pub(crate) struct Request {
     kind: Kind,
     /// The ID of the client's connection, if it uses connection-bound authentication such as NTLM.
-    client: Option<u64>,
+    client_connection_id: Option<u64>,
     /// The client's address, if the service runs in this process and sees it as its peer.
     peer: Option<SocketAddr>,
     /// The number of times that the request has been retried.
     retries: u8,
     /// The request received so far, kept until it is sent and for as long as a retry is possible.
-    replay: Option<Replay>,
+    replay: Option<ReplayBuffer>,
     /// The response credit that the caller has granted, in bytes. Each new attempt starts with this
     /// credit.
     credit: usize,
@@ -25,10 +25,10 @@ pub(crate) struct Request {
     started: bool,
     /// The number of request body bytes for which the agent has returned flow-control credit to the
     /// server.
-    taken: usize,
+    credited_bytes: usize,
     /// During a retry, the number of request body bytes for which no credit must be returned,
     /// because an earlier attempt already returned it.
-    skip: usize,
+    already_credited_bytes: usize,
     /// Whether the whole request has been received.
     complete: bool,
     /// The length of an upgrade request's body. Data after the body is held until the 101 response.
@@ -54,17 +54,17 @@ enum Kind {
 
 /// A buffered copy of a request, as far as it has been received.
 #[derive(Clone, Debug)]
-struct Replay {
+struct ReplayBuffer {
     head: RequestHead,
     /// Whether the request has no body.
     end: bool,
     body: BytesMut,
-    tail: Tail,
+    body_end: BodyEnd,
 }
 
 /// How a buffered request body ends.
 #[derive(Clone, Debug)]
-enum Tail {
+enum BodyEnd {
     /// The body is not complete yet.
     Open,
     /// The body is complete and has no trailers.
@@ -79,7 +79,7 @@ impl Request {
         head: RequestHead,
         end: bool,
         upgrade: Option<usize>,
-        client: Option<u64>,
+        client_connection_id: Option<u64>,
         peer: Option<SocketAddr>,
     ) -> Self {
         let kind = match upgrade {
@@ -89,14 +89,19 @@ impl Request {
         };
         Self {
             kind,
-            client,
+            client_connection_id,
             peer,
             retries: 0,
-            replay: Some(Replay { head, end, body: BytesMut::new(), tail: Tail::Open }),
+            replay: Some(ReplayBuffer {
+                head,
+                end,
+                body: BytesMut::new(),
+                body_end: BodyEnd::Open,
+            }),
             credit: 0,
             started: false,
-            taken: 0,
-            skip: 0,
+            credited_bytes: 0,
+            already_credited_bytes: 0,
             complete: end,
             upgrade_body: upgrade.unwrap_or_default(),
             upgrade_body_left: upgrade.unwrap_or_default(),
@@ -108,8 +113,8 @@ impl Request {
         self.replay.as_ref().map(|replay| &replay.head)
     }
 
-    pub(crate) const fn client(&self) -> Option<u64> {
-        self.client
+    pub(crate) const fn client_connection_id(&self) -> Option<u64> {
+        self.client_connection_id
     }
 
     pub(crate) const fn peer(&self) -> Option<SocketAddr> {
@@ -168,7 +173,7 @@ impl Request {
             send(StreamEvent::Credit(self.credit));
         }
         if !self.is_upgrade() {
-            send_body(replay.body, replay.tail, send);
+            send_body(replay.body, replay.body_end, send);
         } else if self.upgrade_body > 0 {
             replay.body.truncate(self.upgrade_body);
             self.upgrade_body_left = self.upgrade_body - replay.body.len();
@@ -191,7 +196,7 @@ impl Request {
     /// Handles a body chunk, and returns `true` if it can be passed to the service now. `sent` is
     /// `None` without an open connection, and otherwise whether the service may have read any of
     /// the request. The copy for a retry is dropped if it would exceed `limit` bytes.
-    pub(crate) fn data(
+    pub(crate) fn on_data(
         &mut self,
         bytes: &[u8],
         end: bool,
@@ -201,20 +206,20 @@ impl Request {
         self.complete = end;
         let passes = sent.is_some() && !self.is_upgrade();
         let is_final = sent == Some(true) && !self.is_idempotent();
-        let is_long = |replay: &Replay| replay.body.len().saturating_add(bytes.len()) > limit;
+        let is_long = |replay: &ReplayBuffer| replay.body.len().saturating_add(bytes.len()) > limit;
         self.replay.take_if(|replay| passes && (is_final || is_long(replay)));
         self.buffer(bytes, end);
         passes
     }
 
     /// Handles trailers, and returns `false` if they must be ignored.
-    pub(crate) fn trailers(&mut self, fields: &mut Fields) -> bool {
+    pub(crate) fn on_trailers(&mut self, fields: &mut Fields) -> bool {
         if core::mem::replace(&mut self.complete, true) {
             return false;
         }
         rules::strip_trailers(fields);
         if let Some(replay) = &mut self.replay {
-            replay.tail = Tail::Trailers(fields.clone());
+            replay.body_end = BodyEnd::Trailers(fields.clone());
         }
         true
     }
@@ -235,7 +240,7 @@ impl Request {
             // Skip the request body, which was already sent and is not part of the upgraded
             // protocol.
             replay.body.advance(self.upgrade_body.min(replay.body.len()));
-            send_body(replay.body, replay.tail, send);
+            send_body(replay.body, replay.body_end, send);
         }
     }
 
@@ -261,17 +266,17 @@ impl Request {
         self.started |= sent;
         let again = wanted && self.replay.is_some() && (!sent || self.is_idempotent());
         if again {
-            self.skip = self.taken;
+            self.already_credited_bytes = self.credited_bytes;
             self.retries += 1;
         }
         again
     }
 
     /// Counts body bytes that were written to the service, and returns the credit due for them.
-    pub(super) fn count_taken(&mut self, count: usize) -> usize {
-        let known = self.skip.min(count);
-        self.skip -= known;
-        self.taken = self.taken.saturating_add(count - known);
+    pub(super) fn count_written(&mut self, count: usize) -> usize {
+        let known = self.already_credited_bytes.min(count);
+        self.already_credited_bytes -= known;
+        self.credited_bytes = self.credited_bytes.saturating_add(count - known);
         count - known
     }
 
@@ -284,18 +289,18 @@ impl Request {
         if let Some(replay) = &mut self.replay {
             replay.body.extend_from_slice(bytes);
             if end {
-                replay.tail = Tail::End;
+                replay.body_end = BodyEnd::End;
             }
         }
     }
 }
 
-fn send_body(body: BytesMut, tail: Tail, mut send: impl FnMut(StreamEvent)) {
-    let end = matches!(tail, Tail::End);
+fn send_body(body: BytesMut, tail: BodyEnd, mut send: impl FnMut(StreamEvent)) {
+    let end = matches!(tail, BodyEnd::End);
     if end || !body.is_empty() {
         send(StreamEvent::Data { bytes: body, end });
     }
-    if let Tail::Trailers(fields) = tail {
+    if let BodyEnd::Trailers(fields) = tail {
         send(StreamEvent::Trailers(fields));
     }
 }

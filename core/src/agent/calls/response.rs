@@ -1,7 +1,7 @@
 //! The forwarding of a service's response to the server.
 
-use super::Callers;
-use super::access::Visitor;
+use super::CallContext;
+use super::access::ClientAccess;
 use super::{CallId, DeferredEnd, link};
 use crate::access::endpoints::preflight::strip_preflight_response;
 use crate::access::login::cookie;
@@ -18,7 +18,7 @@ use crate::protocols::tunnel;
 use crate::proxy::call::{self, ResponseProgress};
 use http::StatusCode;
 
-impl Callers<'_> {
+impl CallContext<'_> {
     /// Forwards the headers of an interim or final response. Returns `true` if that finishes the
     /// call.
     pub(crate) fn response(&mut self, id: CallId, mut head: ResponseHead, end: bool) -> bool {
@@ -30,23 +30,25 @@ impl Callers<'_> {
         call.request.forbid_retry();
         let is_full = |conn| self.uplinks.tunnel(conn).is_some_and(tunnel::Machine::is_full);
         let full = interim && call.tunnel.is_some_and(is_full);
-        if interim && !call::should_forward_interim(head.status, &mut call.continued, full) {
+        if interim
+            && !call::should_forward_interim(head.status, &mut call.has_forwarded_continue, full)
+        {
             return false;
         }
         if let (Some(tap), Some(recorder), false) =
-            (&mut call.tap, &mut self.calls.recorder, interim)
+            (&mut call.capture, &mut self.calls.recorder, interim)
         {
             recorder.response(tap, self.io.now(), &head, end);
         }
         if !interim {
             let listener = self.listeners.get(call.route.listener);
             call.is_open_ended = listener.tcp.is_none() && call::is_open_ended(&head);
-            call.examiner.response(self.listeners.backend_mut(call.route.backend), &head);
+            call.mismatch_detector.response(self.listeners.backend_mut(call.route.backend), &head);
         }
-        if let Some(rewrite) = &call.rewrite {
+        if let Some(rewrite) = &call.host_rewrite {
             rewrite.response(&mut head);
         }
-        if let Some(stripped) = &call.stripped {
+        if let Some(stripped) = &call.prefix_rewrite {
             stripped.response(&mut head);
         }
         if !interim && call.tunnel.is_some() {
@@ -65,14 +67,14 @@ impl Callers<'_> {
         {
             rules.apply_to_response(&mut head.fields);
         }
-        match call.visitor.as_deref() {
-            Some(Visitor::Guest) => {
+        match call.client_access.as_deref() {
+            Some(ClientAccess::PrivateLink) => {
                 link::strip_response(&mut head.fields);
                 if !head.status.is_informational() {
                     cookie::make_private(&mut head.fields);
                 }
             }
-            Some(Visitor::Preflight) => {
+            Some(ClientAccess::Preflight) => {
                 strip_preflight_response(&mut head.fields);
                 if !(interim || end) {
                     self.send_headers(id, StreamEvent::Response { head, end: true });
@@ -80,8 +82,8 @@ impl Callers<'_> {
                     return false;
                 }
             }
-            Some(Visitor::Public(_)) => link::strip_response(&mut head.fields),
-            Some(Visitor::User(_)) | None => {}
+            Some(ClientAccess::Public(_)) => link::strip_response(&mut head.fields),
+            Some(ClientAccess::User(_)) | None => {}
         }
         call.defers_end = call.defers_end && (interim || rules::accepts_request_body(&head));
         if end && call.must_defer_end() {
@@ -95,30 +97,35 @@ impl Callers<'_> {
     /// tunnel. It then ends like a replay that has timed out, which releases the connection.
     fn discard_body(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(id) else { return };
-        let (record, tap, listener) = (call.record.take(), call.tap.take(), call.route.listener);
+        let (record, tap, listener) =
+            (call.log_record.take(), call.capture.take(), call.route.listener);
         call.tunnel = None;
         if let Some((recorder, tap)) = self.calls.recorder.as_mut().zip(tap) {
             recorder.finish(*tap, self.io.now(), None);
         }
         self.log(record, listener, None);
-        self.calls.outcomes.answered += 1;
+        self.calls.outcomes.completed += 1;
         self.calls.replays.push_back(id);
         self.io.timers.schedule(Timer::Replay(id), Some(self.io.now()));
     }
 
     /// Forwards a chunk of the response body. Returns `true` if that finishes the call.
-    pub(crate) fn data(&mut self, id: CallId, bytes: BytesMut, end: bool) -> bool {
+    pub(crate) fn forward_data(&mut self, id: CallId, bytes: BytesMut, end: bool) -> bool {
         let Some(call) = self.calls.all.get_mut(id.0) else { return true };
-        if let Some(record) = call.record.as_mut().filter(|_| !call.is_resumable) {
+        if let Some(record) = call.log_record.as_mut().filter(|_| !call.is_resumable) {
             record.bytes_out = record.bytes_out.saturating_add(to_u64(bytes.len()));
         }
-        if let (Some(tap), Some(recorder)) = (&mut call.tap, &mut self.calls.recorder) {
-            recorder.data(tap, self.io.now(), Direction::Response, (&bytes, end));
+        if let (Some(tap), Some(recorder)) = (&mut call.capture, &mut self.calls.recorder) {
+            recorder.record_data(tap, self.io.now(), Direction::Response, (&bytes, end));
         }
-        if !call.examiner.is_off() {
-            call.examiner.data(self.io, self.listeners.backend_mut(call.route.backend), &bytes);
+        if !call.mismatch_detector.is_off() {
+            call.mismatch_detector.on_data(
+                self.io,
+                self.listeners.backend_mut(call.route.backend),
+                &bytes,
+            );
         }
-        self.calls.busy.extend(call.count_body(bytes.len()));
+        self.calls.busy_tunnels.extend(call.count_body(bytes.len()));
         if end && call.must_defer_end() {
             self.send(id, StreamEvent::Data { bytes, end: false });
             return self.defer_end(id, StreamEvent::Data { bytes: BytesMut::new(), end });
@@ -128,7 +135,7 @@ impl Callers<'_> {
     }
 
     /// Forwards the response trailers. Returns `true` if that finishes the call.
-    pub(crate) fn trailers(&mut self, id: CallId, fields: Fields) -> bool {
+    pub(crate) fn forward_trailers(&mut self, id: CallId, fields: Fields) -> bool {
         self.calls.capture_trailers(self.io, id, Direction::Response, &fields);
         if self.calls.get_mut(id).is_some_and(|call| call.must_defer_end()) {
             return self.defer_end(id, StreamEvent::Trailers(fields));
@@ -141,7 +148,7 @@ impl Callers<'_> {
     fn defer_end(&mut self, id: CallId, event: StreamEvent) -> bool {
         if let Some(call) = self.calls.get_mut(id) {
             let end = DeferredEnd::new(self.io.now(), event, &self.io.limits);
-            self.io.timers.schedule(Timer::DeferredEnd(id), Some(end.due));
+            self.io.timers.schedule(Timer::DeferredEnd(id), Some(end.deadline));
             call.deferred_end = Some(Box::new(end));
         }
         self.end_response(id)
@@ -149,16 +156,17 @@ impl Callers<'_> {
 
     /// Handles the timer of a response whose end is deferred.
     pub(crate) fn tick_deferred_end(&mut self, id: CallId) {
-        let due = self.calls.get_mut(id).and_then(|call| Some(call.deferred_end.as_ref()?.due));
+        let due =
+            self.calls.get_mut(id).and_then(|call| Some(call.deferred_end.as_ref()?.deadline));
         if due.is_some_and(|due| due <= self.io.now()) {
-            self.release_end(id);
+            self.send_deferred_end(id);
         } else {
             self.io.timers.schedule(Timer::DeferredEnd(id), due);
         }
     }
 
     /// Sends the end of the response if it was deferred.
-    pub(super) fn release_end(&mut self, id: CallId) {
+    pub(super) fn send_deferred_end(&mut self, id: CallId) {
         if let Some(end) = self.calls.get_mut(id).and_then(|call| call.deferred_end.take()) {
             self.io.timers.forget(Timer::DeferredEnd(id));
             self.send_headers(id, end.event);
@@ -168,7 +176,7 @@ impl Callers<'_> {
     fn end_response(&mut self, id: CallId) -> bool {
         let Some(call) = self.calls.get_mut(id) else { return true };
         call.response = ResponseProgress::Ended;
-        let over = call.is_over();
+        let over = call.is_finished();
         if over {
             self.finish(id, None);
         }
@@ -190,12 +198,12 @@ impl Callers<'_> {
             if let StreamEvent::Response { head, .. } = &event { Some(head.status) } else { None };
         self.uplinks.send(self.io, conn, rpc::Input::Say { stream, word: event });
         if aborted(self.uplinks) == Some(true) {
-            if let Some(record) = &mut call.record {
+            if let Some(record) = &mut call.log_record {
                 record.reason = Some(Reason::BadResponse);
             }
             self.calls.capture(id, |_, tap| tap.reason = Some(Reason::BadResponse));
             self.report_defect(id, Defect::for_response(Cause::TooLargeForNode));
-        } else if let Some((record, status)) = call.record.as_mut().zip(status) {
+        } else if let Some((record, status)) = call.log_record.as_mut().zip(status) {
             record.status = status.as_u16();
         }
     }
@@ -204,7 +212,11 @@ impl Callers<'_> {
     pub(crate) fn report_defect(&mut self, id: CallId, defect: Defect) {
         self.calls.capture(id, |_, tap| tap.detail = Some(defect.to_string()));
         if let Some(call) = self.calls.get_mut(id) {
-            call.examiner.defect(self.io, self.listeners.backend_mut(call.route.backend), &defect);
+            call.mismatch_detector.on_invalid_response(
+                self.io,
+                self.listeners.backend_mut(call.route.backend),
+                &defect,
+            );
             self.listeners.report_defect(self.io, call.route.backend, defect);
         }
     }

@@ -1,7 +1,7 @@
 //! Holding, retrying and failing calls whose connection to the service has failed.
 
+use super::CallContext;
 use super::CallId;
-use super::Callers;
 use crate::agent::backends::BackendKey;
 use crate::agent::io::Timer;
 use crate::agent::settings::socket_fault;
@@ -11,14 +11,14 @@ use crate::interface::host::Fault;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use crate::proxy::call::ResponseProgress;
 
-impl Callers<'_> {
+impl CallContext<'_> {
     /// Handles a call for which no connection to its service could be established: holds the call
     /// if it has time left to retry, and fails it otherwise.
-    pub(crate) fn unreachable(&mut self, id: CallId, fault: Fault) {
+    pub(crate) fn on_unreachable(&mut self, id: CallId, fault: Fault) {
         let Some(call) = self.calls.get_mut(id) else { return };
         let backend = call.route.backend;
         self.listeners.set_unreachable(self.io, backend, fault);
-        call.examiner.unreachable(self.io, self.listeners.backend_mut(backend), fault);
+        call.mismatch_detector.on_unreachable(self.io, self.listeners.backend_mut(backend), fault);
         call.route.disconnect();
         // With HTTP/2, a timeout can also concern a service that accepts connections.
         if matches!(fault, Fault::TimedOut | Fault::Unreachable)
@@ -26,14 +26,14 @@ impl Callers<'_> {
             && self.listeners.backend(backend).in_process.is_none()
             && !self.listeners.is_route(backend)
         {
-            self.calls.unanswered.push((backend.listener, fault));
+            self.calls.unresponsive_listeners.push((backend.listener, fault));
         }
         let cause = socket_fault(&self.listeners.backend(backend).name, fault);
         self.calls.capture(id, |_, tap| {
             tap.detail = Some(cause.map_or_else(|| fault.to_string(), String::from));
         });
         if self.may_retry(id) {
-            self.hold(backend, id);
+            self.hold_for_retry(backend, id);
         }
     }
 
@@ -46,7 +46,11 @@ impl Callers<'_> {
             if is_back && self.calls.get_mut(id).is_some() {
                 released.push(id);
             } else if self.may_retry(id) {
-                if released.is_empty() { released.push(id) } else { self.hold(backend, id) }
+                if released.is_empty() {
+                    released.push(id)
+                } else {
+                    self.hold_for_retry(backend, id)
+                }
             }
         }
         released
@@ -62,13 +66,13 @@ impl Callers<'_> {
         has_time
     }
 
-    fn hold(&mut self, backend: BackendKey, id: CallId) {
+    fn hold_for_retry(&mut self, backend: BackendKey, id: CallId) {
         self.calls.held.entry(backend).or_default().push_back(id);
-        self.io.timers.schedule(Timer::Held(backend), Some(self.io.now() + RETRY_INTERVAL));
+        self.io.timers.schedule(Timer::ServiceRetry(backend), Some(self.io.now() + RETRY_INTERVAL));
     }
 
     /// Fails a call in flight because its service has stopped answering liveness probes.
-    pub(crate) fn unresponsive(&mut self, id: CallId) {
+    pub(crate) fn fail_unresponsive(&mut self, id: CallId) {
         let Some(call) = self.calls.get_mut(id) else { return };
         self.listeners.set_unreachable(self.io, call.route.backend, Fault::TimedOut);
         self.reset_unreachable(id, true);
@@ -94,7 +98,8 @@ impl Callers<'_> {
         }
         let started = call.request.is_started();
         if reason == Reason::ConnectionLost && call.response == ResponseProgress::None {
-            call.examiner.closed(self.io, self.listeners.backend_mut(call.route.backend));
+            call.mismatch_detector
+                .on_closed(self.io, self.listeners.backend_mut(call.route.backend));
         }
         if call.response < ResponseProgress::HeadersSent && reason == Reason::WriteTimeout {
             // Report `UpstreamTimeout` instead of `WriteTimeout`, which the node would take for a

@@ -10,7 +10,7 @@ use crate::routing::EndpointId;
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Start {
     /// When the agent received the request head.
-    pub at: Instant,
+    pub time: Instant,
     /// The listener's endpoint.
     pub endpoint: EndpointId,
     /// The name of the listener's service.
@@ -56,14 +56,14 @@ pub struct Body {
     /// The trailers, if any.
     pub trailers: Option<Fields>,
     /// When the body ended, if it is complete.
-    pub ended: Option<Instant>,
+    pub ended_at: Option<Instant>,
 }
 
 /// The end of a captured call.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct End {
     /// When the call ended.
-    pub at: Instant,
+    pub time: Instant,
     /// Why the call failed or was refused, if it was.
     pub reason: Option<Reason>,
     /// The cause of the failure in more detail, if it is known.
@@ -98,7 +98,7 @@ pub struct ReplayIds {
 
 impl Start {
     /// Returns the memory that this value uses, in bytes.
-    pub fn memory(&self) -> usize {
+    pub fn memory_usage(&self) -> usize {
         let names = [self.endpoint.as_str(), &self.service, self.head.method.as_str()];
         let url = self.origin.as_deref().or(self.public_url.as_deref());
         let names = names.into_iter().chain(url).chain(self.user.as_deref());
@@ -121,11 +121,14 @@ impl Progress {
     }
 
     /// Returns the heap memory that this value uses, in bytes.
-    pub fn memory(&self) -> usize {
+    pub fn memory_usage(&self) -> usize {
         let head =
             self.head.as_ref().map(|(_, head)| memory_of(&head.fields) + head.phrase().len());
         let detail = self.end.as_ref().and_then(|end| end.detail.as_ref()).map(String::capacity);
-        self.request.memory() + self.response.memory() + head.unwrap_or(0) + detail.unwrap_or(0)
+        self.request.memory_usage()
+            + self.response.memory_usage()
+            + head.unwrap_or(0)
+            + detail.unwrap_or(0)
     }
 }
 
@@ -140,10 +143,10 @@ impl Body {
         self.size = self.size.saturating_add(later.size);
         self.truncated |= later.truncated;
         self.trailers = later.trailers.or(self.trailers.take());
-        self.ended = self.ended.or(later.ended);
+        self.ended_at = self.ended_at.or(later.ended_at);
     }
 
-    fn memory(&self) -> usize {
+    fn memory_usage(&self) -> usize {
         self.bytes.capacity() + self.trailers.as_ref().map_or(0, memory_of)
     }
 }

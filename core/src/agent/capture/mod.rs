@@ -38,7 +38,7 @@ pub struct Batch {
     /// The changes of each call, by a number that increases with every call of the worker.
     pub updates: BTreeMap<u64, Update>,
     /// The number of calls that were not captured because the batch was full.
-    pub missed: u64,
+    pub missed_calls: u64,
 }
 
 /// What has happened to one call since the previous batch.
@@ -59,11 +59,11 @@ pub(crate) enum Direction {
 
 /// The capture state of one call.
 #[derive(Default, Debug)]
-pub(super) struct Tap {
+pub(super) struct CallCapture {
     number: u64,
     /// How many more bytes of each body may be captured. After an omission, this is zero.
-    request_left: usize,
-    response_left: usize,
+    request_bytes_remaining: usize,
+    response_bytes_remaining: usize,
     is_replay: bool,
     /// The cause of a failure, in more detail than its reason.
     pub(super) detail: Option<String>,
@@ -79,9 +79,9 @@ pub(super) struct Recorder {
     /// How many more bytes the batch can take.
     capacity: usize,
     /// Whether the batch has more news than the sizes of truncated bodies.
-    has_news: bool,
+    has_updates: bool,
     /// When the previous batch was sent.
-    sent: Instant,
+    last_sent_at: Instant,
     awaits_ack: bool,
     calls: u64,
 }
@@ -92,33 +92,44 @@ impl Recorder {
             options,
             batch: Batch::default(),
             capacity: options.batch_bytes,
-            has_news: false,
-            sent: Instant::ZERO,
+            has_updates: false,
+            last_sent_at: Instant::ZERO,
             awaits_ack: false,
             calls: 0,
         }
     }
 
     /// Starts capturing a call, unless the batch is full. `end` is set if the request has no body.
-    pub(super) fn begin(&mut self, start: Start, end: bool) -> Option<Box<Tap>> {
-        self.has_news = true;
-        if !self.reserve(start.memory() + size_of::<Update>()) {
-            self.batch.missed += 1;
+    pub(super) fn begin(&mut self, start: Start, end: bool) -> Option<Box<CallCapture>> {
+        self.has_updates = true;
+        if !self.reserve(start.memory_usage() + size_of::<Update>()) {
+            self.batch.missed_calls += 1;
             return None;
         }
         self.calls += 1;
         let (is_replay, mut progress) = (start.replay.is_some(), Progress::default());
-        progress.request.ended = end.then_some(start.at);
+        progress.request.ended_at = end.then_some(start.time);
         self.batch.updates.insert(self.calls, Update { start: Some(Box::new(start)), progress });
         let (number, left) = (self.calls, self.options.body_bytes);
-        let tap =
-            Tap { number, request_left: left, response_left: left, is_replay, ..Tap::default() };
+        let tap = CallCapture {
+            number,
+            request_bytes_remaining: left,
+            response_bytes_remaining: left,
+            is_replay,
+            ..CallCapture::default()
+        };
         Some(Box::new(tap))
     }
 
     /// Records the head of a final response.
-    pub(super) fn response(&mut self, tap: &mut Tap, now: Instant, head: &ResponseHead, end: bool) {
-        self.has_news = true;
+    pub(super) fn response(
+        &mut self,
+        tap: &mut CallCapture,
+        now: Instant,
+        head: &ResponseHead,
+        end: bool,
+    ) {
+        self.has_updates = true;
         // A failed attempt to connect does not explain a later failure.
         tap.detail = None;
         let fits = self.reserve(memory_of(&head.fields) + head.phrase().len());
@@ -126,20 +137,20 @@ impl Recorder {
             let fields = copy_fields(&head.fields, head.phrase().len());
             ResponseHead::new(head.status, head.phrase(), fields)
         } else {
-            tap.response_left = 0;
+            tap.response_bytes_remaining = 0;
             ResponseHead::new(head.status, b"", Fields::new())
         };
         let progress = self.progress(tap);
         progress.head = Some((now, copy));
         progress.response.truncated |= !fits;
-        progress.response.ended = end.then_some(now);
+        progress.response.ended_at = end.then_some(now);
     }
 
     /// Records a piece of a body. The bytes are copied, because a slice would keep the whole read
     /// buffer alive.
-    pub(super) fn data(
+    pub(super) fn record_data(
         &mut self,
-        tap: &mut Tap,
+        tap: &mut CallCapture,
         now: Instant,
         direction: Direction,
         (bytes, end): (&[u8], bool),
@@ -148,8 +159,8 @@ impl Recorder {
         // room, because an inspector that falls behind starts no replays.
         let is_exempt = tap.is_replay && matches!(direction, Direction::Request);
         let left = match direction {
-            Direction::Request => &mut tap.request_left,
-            Direction::Response => &mut tap.response_left,
+            Direction::Request => &mut tap.request_bytes_remaining,
+            Direction::Response => &mut tap.response_bytes_remaining,
         };
         // Leave room for the heads of other calls. A growing vector can have twice the capacity
         // that it needs.
@@ -157,38 +168,38 @@ impl Recorder {
         let most = if is_exempt { *left } else { capacity.min(*left) };
         let kept = bytes.get(..most).unwrap_or(bytes);
         let truncated = kept.len() < bytes.len();
-        self.has_news |= end || *left > 0;
+        self.has_updates |= end || *left > 0;
         *left = if truncated { 0 } else { *left - kept.len() };
         self.capacity -= if is_exempt { 0 } else { 2 * kept.len() };
         let body = self.body(tap, direction);
         body.bytes.extend_from_slice(kept);
         body.size = body.size.saturating_add(to_u64(bytes.len()));
         body.truncated |= truncated;
-        body.ended = end.then_some(now);
+        body.ended_at = end.then_some(now);
     }
 
     /// Records the trailers that end a body.
-    pub(super) fn trailers(
+    pub(super) fn record_trailers(
         &mut self,
-        tap: &Tap,
+        tap: &CallCapture,
         now: Instant,
         direction: Direction,
         fields: &Fields,
     ) {
-        self.has_news = true;
+        self.has_updates = true;
         let fits = self.reserve(memory_of(fields));
         let body = self.body(tap, direction);
         body.trailers = fits.then(|| copy_fields(fields, 0));
         body.truncated |= !fits;
-        body.ended = Some(now);
+        body.ended_at = Some(now);
     }
 
     /// Records the end of a call, with the reason if it failed.
-    pub(super) fn finish(&mut self, mut tap: Tap, now: Instant, reason: Option<Reason>) {
-        self.has_news = true;
+    pub(super) fn finish(&mut self, mut tap: CallCapture, now: Instant, reason: Option<Reason>) {
+        self.has_updates = true;
         let reason = tap.reason.or(reason);
         let detail = tap.detail.take().filter(|_| reason.is_some());
-        self.progress(&tap).end = Some(End { at: now, reason, detail });
+        self.progress(&tap).end = Some(End { time: now, reason, detail });
     }
 
     pub(super) const fn acknowledge(&mut self) {
@@ -197,12 +208,13 @@ impl Recorder {
 
     /// Sends the batch if it is due and the inspector can take it.
     pub(super) fn flush(&mut self, io: &mut Io) {
-        let has_sizes = !self.batch.updates.is_empty() && io.now() >= self.sent + SIZE_INTERVAL;
-        if self.awaits_ack || !(self.has_news || has_sizes) {
+        let has_sizes =
+            !self.batch.updates.is_empty() && io.now() >= self.last_sent_at + SIZE_INTERVAL;
+        if self.awaits_ack || !(self.has_updates || has_sizes) {
             return;
         }
-        (self.awaits_ack, self.has_news) = (true, false);
-        (self.sent, self.capacity) = (io.now(), self.options.batch_bytes);
+        (self.awaits_ack, self.has_updates) = (true, false);
+        (self.last_sent_at, self.capacity) = (io.now(), self.options.batch_bytes);
         let message = Message::Captured(self.options.worker, Box::new(mem::take(&mut self.batch)));
         io.push(Action::Letter { to: Recipient::Inspector.address(), letter: message });
     }
@@ -211,11 +223,11 @@ impl Recorder {
         self.capacity.checked_sub(bytes).map(|capacity| self.capacity = capacity).is_some()
     }
 
-    fn progress(&mut self, tap: &Tap) -> &mut Progress {
+    fn progress(&mut self, tap: &CallCapture) -> &mut Progress {
         &mut self.batch.updates.entry(tap.number).or_default().progress
     }
 
-    fn body(&mut self, tap: &Tap, direction: Direction) -> &mut Body {
+    fn body(&mut self, tap: &CallCapture, direction: Direction) -> &mut Body {
         let progress = self.progress(tap);
         match direction {
             Direction::Request => &mut progress.request,

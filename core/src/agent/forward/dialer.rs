@@ -1,7 +1,7 @@
 //! Opens the WebSocket for one connection: the DNS lookup, the dial and the opening handshake.
 
 use super::Failure;
-use super::handshake::{Handshake, Opened};
+use super::handshake::{Handshake, OpenWebSocket};
 use super::io::{Io, SessionId};
 use crate::basics::id::{ConnId, QueryId};
 use crate::basics::outbox::Outbox;
@@ -18,16 +18,16 @@ use crate::protocols::resume::handshake::Ticket;
 pub(super) struct Dialer {
     session: SessionId,
     /// The ID of the DNS lookup.
-    ask: u64,
+    lookup_id: u64,
     /// The ticket, if the WebSocket resumes a connection.
     ticket: Option<Ticket>,
     /// The time to add to timeouts, because the path is known to be slow.
-    slack: Duration,
+    timeout_margin: Duration,
     /// When the agent that issued the ticket last sent anything.
-    heard_at: Instant,
+    last_received_at: Instant,
     stage: Stage,
     /// The deadline of the current stage. Parallel attempts share the deadline of the latest one.
-    due: Instant,
+    deadline: Instant,
     race: AddressRace,
     /// The handshakes in progress, oldest first.
     handshakes: Vec<Handshake>,
@@ -52,12 +52,12 @@ impl Dialer {
     pub(super) fn new(session: SessionId, ticket: Option<Ticket>) -> Self {
         Self {
             session,
-            ask: 0,
+            lookup_id: 0,
             ticket,
-            slack: Duration::ZERO,
-            heard_at: Instant::ZERO,
+            timeout_margin: Duration::ZERO,
+            last_received_at: Instant::ZERO,
             stage: Stage::Idle,
-            due: Instant::ZERO,
+            deadline: Instant::ZERO,
             race: AddressRace::new(&[]),
             handshakes: Vec::new(),
             failure: None,
@@ -70,22 +70,22 @@ impl Dialer {
             Some(proxy) => (proxy.host.clone(), proxy.port),
             None => (io.options.server.host.clone(), io.options.server.port),
         };
-        io.resolved += 1;
-        (self.ask, self.stage) = (io.resolved, Stage::Resolving);
-        (self.slack, self.heard_at) = (slack, heard_at);
-        io.lookups.insert(self.ask, self.session);
-        io.actions.push_back(Action::Resolve { ask: QueryId(self.ask), host, port });
-        self.due = io.now() + io.limits.dial_timeout + slack;
+        io.lookup_count += 1;
+        (self.lookup_id, self.stage) = (io.lookup_count, Stage::Resolving);
+        (self.timeout_margin, self.last_received_at) = (slack, heard_at);
+        io.lookups.insert(self.lookup_id, self.session);
+        io.actions.push_back(Action::Resolve { ask: QueryId(self.lookup_id), host, port });
+        self.deadline = io.now() + io.limits.dial_timeout + slack;
     }
 
-    pub(super) fn resolved(&mut self, io: &mut Io, result: Result<Vec<SocketAddr>, Fault>) {
+    pub(super) fn on_resolved(&mut self, io: &mut Io, result: Result<Vec<SocketAddr>, Fault>) {
         if !matches!(self.stage, Stage::Resolving) {
             return;
         }
         match result {
             Ok(addresses) if addresses.is_empty() => self.end(Fault::NoSuchHost),
             Ok(mut addresses) => {
-                addresses.sort_by_key(|address| Some(*address) != io.preferred);
+                addresses.sort_by_key(|address| Some(*address) != io.preferred_address);
                 self.race = AddressRace::new(&addresses);
                 self.race.truncate(ADDRESSES_MAX);
                 self.try_next(io);
@@ -95,10 +95,10 @@ impl Dialer {
     }
 
     /// Handles the end of a TCP handshake.
-    pub(super) fn connected(&mut self, io: &mut Io, conn: ConnId) {
+    pub(super) fn on_connected(&mut self, io: &mut Io, conn: ConnId) {
         let Stage::Connecting { next_attempt } = &mut self.stage else { return };
         if io.transport() == Transport::Plain {
-            self.established(io, conn);
+            self.on_established(io, conn);
         } else if io.options.proxy.is_some() {
             // Repeating wrong credentials at another address could lock the account.
             *next_attempt = None;
@@ -110,7 +110,7 @@ impl Dialer {
     }
 
     /// Sends the opening handshake on the first socket that can carry data.
-    pub(super) fn established(&mut self, io: &mut Io, conn: ConnId) {
+    pub(super) fn on_established(&mut self, io: &mut Io, conn: ConnId) {
         self.cancel_others(io, conn);
         let (Stage::Connecting { .. }, &[(_, to)]) = (&self.stage, self.race.running()) else {
             return;
@@ -121,20 +121,20 @@ impl Dialer {
         if self.handshakes.len() >= HANDSHAKES_MAX {
             io.close(self.handshakes.remove(1).conn, false);
         }
-        let handshake = Handshake::start(io, (conn, to), self.ticket, self.heard_at);
-        self.due = match self.ticket {
-            Some(_) => io.now() + RESUME_PATIENCE + self.slack,
+        let handshake = Handshake::start(io, (conn, to), self.ticket, self.last_received_at);
+        self.deadline = match self.ticket {
+            Some(_) => io.now() + RESUME_OVERDUE_AFTER + self.timeout_margin,
             // The kernel of a frozen node accepts connections, but completes no TLS handshake.
-            None if io.transport() == Transport::Plain => io.now() + PLAIN_PATIENCE,
-            None => handshake.due,
+            None if io.transport() == Transport::Plain => io.now() + PLAINTEXT_OVERDUE_AFTER,
+            None => handshake.deadline,
         };
         self.handshakes.push(handshake);
         self.stage = Stage::Upgrading(conn);
     }
 
-    pub(super) fn event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
+    pub(super) fn on_socket_event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
         if let Some(handshake) = self.handshakes.iter_mut().find(|it| it.conn == conn) {
-            handshake.event(io.now(), event);
+            handshake.on_socket_event(io.now(), event);
         } else if let (Stage::Connecting { .. }, Event::Lost(fault)) = (self.stage, event) {
             self.race.on_failure(conn, fault);
             self.try_next(io);
@@ -146,19 +146,19 @@ impl Dialer {
         self.handshakes.iter_mut().for_each(|it| it.tick(now));
         match self.stage {
             _ if self.stage_deadline().is_none_or(|at| now < at) => {}
-            Stage::Connecting { .. } if now < self.due => self.try_next(io),
+            Stage::Connecting { .. } if now < self.deadline => self.try_next(io),
             Stage::Connecting { .. } => {
                 self.cancel_dials(io, Fault::TimedOut);
                 self.try_next(io);
             }
             // `poll` handles a handshake that has timed out.
-            Stage::Upgrading(_) if self.handshakes.last().is_some_and(|it| it.due <= now) => {}
+            Stage::Upgrading(_) if self.handshakes.last().is_some_and(|it| it.deadline <= now) => {}
             Stage::Upgrading(_) => {
                 self.failure.get_or_insert(Failure::NoResponse);
                 self.try_next(io);
             }
             Stage::Resolving | Stage::Idle => {
-                io.lookups.remove(&self.ask);
+                io.lookups.remove(&self.lookup_id);
                 self.end(Fault::TimedOut);
             }
         }
@@ -166,7 +166,7 @@ impl Dialer {
 
     /// Returns an open WebSocket, or the failure once no address is left. With a ticket, overdue
     /// handshakes can yield further results.
-    pub(super) fn poll(&mut self, io: &mut Io) -> Option<Result<Opened, Failure>> {
+    pub(super) fn poll(&mut self, io: &mut Io) -> Option<Result<OpenWebSocket, Failure>> {
         while let Some((index, result)) =
             self.handshakes.iter_mut().enumerate().find_map(|(at, it)| Some((at, it.poll(io)?)))
         {
@@ -196,7 +196,7 @@ impl Dialer {
     /// Stops dialing. The handshakes continue, because the agent may have accepted one.
     pub(super) fn stop(&mut self, io: &mut Io) {
         if !self.is_idle() {
-            io.lookups.remove(&self.ask);
+            io.lookups.remove(&self.lookup_id);
             self.cancel_dials(io, Fault::Other);
         }
         (self.stage, self.failure) = (Stage::Idle, None);
@@ -209,7 +209,7 @@ impl Dialer {
     }
 
     pub(super) fn deadline(&self) -> Option<Instant> {
-        self.handshakes.iter().map(|it| it.due).chain(self.stage_deadline()).min()
+        self.handshakes.iter().map(|it| it.deadline).chain(self.stage_deadline()).min()
     }
 
     /// Returns the outbox and the read capacity of a socket.
@@ -219,7 +219,7 @@ impl Dialer {
 
     /// Returns when the latest handshake in progress is overdue on a fast path.
     pub(super) fn overdue_at(&self) -> Option<Instant> {
-        self.handshakes.last().map(|it| it.started + RESUME_PATIENCE)
+        self.handshakes.last().map(|it| it.started + RESUME_OVERDUE_AFTER)
     }
 
     pub(super) const fn is_idle(&self) -> bool {
@@ -232,8 +232,10 @@ impl Dialer {
 
     fn stage_deadline(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Connecting { next_attempt: Some(at) } => Some(at.min(self.due)),
-            Stage::Resolving | Stage::Connecting { .. } | Stage::Upgrading(_) => Some(self.due),
+            Stage::Connecting { next_attempt: Some(at) } => Some(at.min(self.deadline)),
+            Stage::Resolving | Stage::Connecting { .. } | Stage::Upgrading(_) => {
+                Some(self.deadline)
+            }
             Stage::Idle => None,
         }
     }
@@ -276,7 +278,7 @@ impl Dialer {
         let mut next_attempt = None;
         self.race.start_next(|to| {
             next_attempt = Some(io.now() + ATTEMPT_DELAY);
-            self.due = io.now() + io.limits.dial_timeout + self.slack;
+            self.deadline = io.now() + io.limits.dial_timeout + self.timeout_margin;
             io.dial(self.session, to)
         });
         match self.race.failure() {
@@ -296,7 +298,7 @@ const ADDRESSES_MAX: usize = 8;
 /// The maximum number of handshakes in progress per connection.
 const HANDSHAKES_MAX: usize = 3;
 /// When a handshake that resumes a connection is overdue. It involves no dial by the agent.
-const RESUME_PATIENCE: Duration = Duration::from_secs(5);
+const RESUME_OVERDUE_AFTER: Duration = Duration::from_secs(5);
 /// When a new connection's handshake without TLS is overdue. This leaves time for other addresses
 /// within the library's timeout.
-const PLAIN_PATIENCE: Duration = Duration::from_secs(3);
+const PLAINTEXT_OVERDUE_AFTER: Duration = Duration::from_secs(3);

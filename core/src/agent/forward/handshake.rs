@@ -21,10 +21,10 @@ use crate::protocols::ws;
 pub(super) struct Handshake {
     pub(super) conn: ConnId,
     pub(super) started: Instant,
-    pub(super) due: Instant,
-    to: SocketAddr,
+    pub(super) deadline: Instant,
+    address: SocketAddr,
     number: u64,
-    resumes: bool,
+    is_resumption: bool,
     machine: Box<ClientHandshake>,
     /// The failure of the socket, or the timeout.
     failure: Option<Failure>,
@@ -32,7 +32,7 @@ pub(super) struct Handshake {
 
 /// An open WebSocket.
 #[derive(Debug)]
-pub(super) struct Opened {
+pub(super) struct OpenWebSocket {
     pub(super) conn: ConnId,
     pub(super) stream: Stream,
     /// The agent's grant, if the connection is resumable.
@@ -44,12 +44,12 @@ pub(super) struct Opened {
 impl Handshake {
     pub(super) fn start(
         io: &mut Io,
-        (conn, to): (ConnId, SocketAddr),
+        (conn, address): (ConnId, SocketAddr),
         ticket: Option<Ticket>,
         heard_at: Instant,
     ) -> Self {
-        io.handshakes += 1;
-        let (options, now, number) = (&io.options, io.now(), io.handshakes);
+        io.handshake_count += 1;
+        let (options, now, number) = (&io.options, io.now(), io.handshake_count);
         let host = authority(&options.server.host, options.server.port, options.transport);
         let suffix = ticket.map_or("", |_| PATH_SUFFIX);
         let target = format!("{}{}{}{suffix}", options.server.prefix, tcp::PATH, options.endpoint);
@@ -63,13 +63,22 @@ impl Handshake {
             fields.push(b"Authorization", format!("Bearer {}", token.0).as_bytes());
         }
         let limits = Arc::clone(&io.limits);
-        let due = now + ticket.map_or(limits.handshake_timeout, |_| RESUME_TIMEOUT);
+        let deadline = now + ticket.map_or(limits.handshake_timeout, |_| RESUME_TIMEOUT);
         let machine = ClientHandshake::for_tcp(now, &mut io.rng, &host, &target, &fields, limits);
-        let (machine, resumes) = (Box::new(machine), ticket.is_some());
-        Self { conn, started: now, due, to, number, resumes, machine, failure: None }
+        let (machine, is_resumption) = (Box::new(machine), ticket.is_some());
+        Self {
+            conn,
+            started: now,
+            deadline,
+            address,
+            number,
+            is_resumption,
+            machine,
+            failure: None,
+        }
     }
 
-    pub(super) fn event(&mut self, now: Instant, event: Event) {
+    pub(super) fn on_socket_event(&mut self, now: Instant, event: Event) {
         if let Event::Lost(fault) = event {
             self.failure = Some(Failure::Unreachable(fault));
         } else {
@@ -78,7 +87,7 @@ impl Handshake {
     }
 
     pub(super) fn tick(&mut self, now: Instant) {
-        if self.due <= now {
+        if self.deadline <= now {
             self.failure = Some(Failure::NoResponse);
         }
     }
@@ -96,25 +105,25 @@ impl Handshake {
             match event {
                 HandshakeEvent::Agreed(head) => {
                     return Some(match Grant::read(&head.fields) {
-                        None if self.resumes => Err(Failure::Handshake(Reason::BadResponse)),
+                        None if self.is_resumption => Err(Failure::Handshake(Reason::BadResponse)),
                         grant => Ok(grant),
                     });
                 }
                 HandshakeEvent::Refused(refusal) => return Some(Err(self.refused(&refusal))),
                 HandshakeEvent::Failed(reason) => return Some(Err(Failure::Handshake(reason))),
-                HandshakeEvent::Finish => io.finish(self.conn),
+                HandshakeEvent::Finish => io.shutdown_write(self.conn),
             }
         }
-        io.update(self.conn, self.machine.outbox(), self.machine.read_capacity());
+        io.update_interest(self.conn, self.machine.outbox(), self.machine.read_capacity());
         None
     }
 
-    pub(super) fn open(self, io: &mut Io, grant: Option<Grant>) -> Opened {
-        io.preferred = Some(self.to);
+    pub(super) fn open(self, io: &mut Io, grant: Option<Grant>) -> OpenWebSocket {
+        io.preferred_address = Some(self.address);
         let (input, outbox) = self.machine.into_raw();
         let mut stream = Stream::new(input, outbox, Arc::clone(&io.limits));
         stream.open_websocket(io.now(), ws::Role::Client, &io.seed.fork_at("masks", self.number));
-        Opened { conn: self.conn, stream, grant, round_trip: io.now().since(self.started) }
+        OpenWebSocket { conn: self.conn, stream, grant, round_trip: io.now().since(self.started) }
     }
 
     /// Returns the outbox and the read capacity of the socket.
@@ -128,8 +137,8 @@ impl Handshake {
         // path for resuming.
         if code == Reason::InvalidEndpoint.codes().code {
             Failure::Unsupported
-        } else if self.resumes && code == ResumeReason::Replaced.to_wire().codes().code {
-            Failure::Replaced
+        } else if self.is_resumption && code == ResumeReason::Replaced.to_wire().codes().code {
+            Failure::AgentReplaced
         } else {
             Failure::Refused { status: refusal.status, body: refusal.body.to_vec() }
         }

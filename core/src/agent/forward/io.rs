@@ -22,15 +22,15 @@ pub(super) struct Io {
     pub(super) seed: Seed,
     pub(super) rng: Rng,
     /// The address that accepted the latest connection, and is therefore tried first.
-    pub(super) preferred: Option<SocketAddr>,
+    pub(super) preferred_address: Option<SocketAddr>,
     pub(super) actions: VecDeque<Action<Message>>,
     pub(super) reports: VecDeque<Report>,
     /// The connection that waits for each DNS lookup.
     pub(super) lookups: SortedMap<u64, SessionId>,
     /// The number of DNS lookups so far.
-    pub(super) resolved: u64,
+    pub(super) lookup_count: u64,
     /// The number of opening handshakes so far, which orders the attempts to resume.
-    pub(super) handshakes: u64,
+    pub(super) handshake_count: u64,
     ids: ConnIds,
     /// The sockets that are open in the driver.
     sockets: ConnMap<Socket>,
@@ -51,12 +51,12 @@ impl Io {
             clock: Monotonic::default(),
             rng: seed.fork("handshakes").into_rng(),
             seed,
-            preferred: None,
+            preferred_address: None,
             actions: VecDeque::new(),
             reports: VecDeque::new(),
             lookups: SortedMap::new(),
-            resolved: 0,
-            handshakes: 0,
+            lookup_count: 0,
+            handshake_count: 0,
             ids: ConnIds::new(Side::Dialed),
             sockets: ConnMap::new(),
         }
@@ -76,14 +76,14 @@ impl Io {
     }
 
     /// Asks the driver to write to or resume reading from `conn`, as needed.
-    pub(super) fn update(&mut self, conn: ConnId, outbox: &Outbox, capacity: usize) {
+    pub(super) fn update_interest(&mut self, conn: ConnId, outbox: &Outbox, capacity: usize) {
         if let Some(socket) = self.sockets.get_mut(conn) {
             socket.interest.update(conn, Some(outbox), capacity, &mut self.actions);
         }
     }
 
     /// Asks the driver to send a FIN, unless the socket has failed.
-    pub(super) fn finish(&mut self, conn: ConnId) {
+    pub(super) fn shutdown_write(&mut self, conn: ConnId) {
         if self.sockets.get(conn).is_some() {
             self.actions.push_back(Action::Finish(conn));
         }

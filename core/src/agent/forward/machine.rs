@@ -21,7 +21,7 @@ pub struct Forwarder {
     io: Io,
     sessions: SortedMap<SessionId, Box<Session>>,
     /// The number of connections accepted so far, which is the ID of the latest one.
-    accepted: SessionId,
+    accepted_count: SessionId,
     timers: TimerQueue<SessionId>,
     state: State,
     /// Whether the driver can still report new connections.
@@ -44,7 +44,7 @@ impl Forwarder {
         Self {
             io: Io::new(options, seed, limits),
             sessions: SortedMap::new(),
-            accepted: 0,
+            accepted_count: 0,
             timers: TimerQueue::new(),
             state: State::Running,
             listening: true,
@@ -60,13 +60,14 @@ impl Forwarder {
     /// Returns whether a shutdown waits only for connections that have delivered all of their
     /// clients' data, and cannot reach the server. If those clients have stopped reading, nothing is
     /// lost by stopping now.
-    pub fn is_stranded(&self) -> bool {
-        self.state != State::Running && self.sessions.values().all(|it| it.is_stranded())
+    pub fn only_awaits_unreachable_server(&self) -> bool {
+        self.state != State::Running
+            && self.sessions.values().all(|it| it.only_awaits_unreachable_server())
     }
 
     /// Returns how many bytes of resumable connections the agents have yet to acknowledge.
-    pub fn unacknowledged(&self) -> usize {
-        self.sessions.values().map(|it| it.unacknowledged()).sum()
+    pub fn unacknowledged_bytes(&self) -> usize {
+        self.sessions.values().map(|it| it.unacknowledged_bytes()).sum()
     }
 
     fn accept(&mut self, conn: ConnId, peer: SocketAddr) {
@@ -75,28 +76,28 @@ impl Forwarder {
         } else if self.sessions.len() >= self.io.limits.connections {
             Failure::Overloaded
         } else {
-            self.accepted += 1;
-            let session = Session::start(&mut self.io, self.accepted, conn, peer);
-            self.sessions.insert(self.accepted, Box::new(session));
-            return self.with(self.accepted, |_, _| ());
+            self.accepted_count += 1;
+            let session = Session::start(&mut self.io, self.accepted_count, conn, peer);
+            self.sessions.insert(self.accepted_count, Box::new(session));
+            return self.with_session(self.accepted_count, |_, _| ());
         };
         self.io.actions.push_back(Action::Close(conn));
-        let outcome = Outcome { peer, sent: 0, received: 0, failure: Some(failure) };
+        let outcome = Outcome { peer, bytes_sent: 0, bytes_received: 0, failure: Some(failure) };
         self.io.reports.push_back(Report::Closed(outcome));
     }
 
-    fn resolved(&mut self, QueryId(ask): QueryId, result: Result<Vec<SocketAddr>, Fault>) {
+    fn on_resolved(&mut self, QueryId(ask): QueryId, result: Result<Vec<SocketAddr>, Fault>) {
         let Some(id) = self.io.lookups.remove(&ask) else { return };
-        self.with(id, |session, io| {
+        self.with_session(id, |session, io| {
             if let Some(dialer) = session.dialer() {
-                dialer.resolved(io, result);
+                dialer.on_resolved(io, result);
             }
         });
     }
 
     fn with_dialer(&mut self, conn: ConnId, act: fn(&mut Dialer, &mut Io, ConnId)) {
         let Some(id) = self.io.session(conn) else { return };
-        self.with(id, |session, io| {
+        self.with_session(id, |session, io| {
             if !session.is_client(conn)
                 && let Some(dialer) = session.dialer()
             {
@@ -105,17 +106,17 @@ impl Forwarder {
         });
     }
 
-    fn event(&mut self, conn: ConnId, event: Event) {
+    fn on_socket_event(&mut self, conn: ConnId, event: Event) {
         let Some(id) = self.io.session(conn) else { return };
         if let Event::Lost(_) = event {
             self.io.forget(conn);
         }
-        self.with(id, |session, io| session.event(io, conn, event));
+        self.with_session(id, |session, io| session.on_socket_event(io, conn, event));
     }
 
     fn drain(&mut self) {
         if self.state == State::Running {
-            self.state = State::Draining(self.io.now() + self.io.options.grace);
+            self.state = State::Draining(self.io.now() + self.io.options.grace_period);
             self.io.actions.push_back(Action::Unlisten(Port::Proxy));
             if !self.sessions.is_empty() {
                 self.io.reports.push_back(Report::Draining(self.sessions.len()));
@@ -127,12 +128,12 @@ impl Forwarder {
     /// Checks at once whether the server is still reachable.
     fn probe_all(&mut self) {
         for id in self.sessions.keys().copied().collect::<Vec<_>>() {
-            self.with(id, Session::probe);
+            self.with_session(id, Session::probe);
         }
     }
 
     /// Runs `act` on a connection, and processes the resulting output.
-    fn with(&mut self, id: SessionId, act: impl FnOnce(&mut Session, &mut Io)) {
+    fn with_session(&mut self, id: SessionId, act: impl FnOnce(&mut Session, &mut Io)) {
         let Some(session) = self.sessions.get_mut(&id) else { return };
         act(session, &mut self.io);
         if let Some(outcome) = session.run(&mut self.io) {
@@ -149,7 +150,7 @@ impl Forwarder {
         if matches!(self.state, State::Draining(until) if until <= self.io.now()) {
             self.state = State::Stopping;
             for id in self.sessions.keys().copied().collect::<Vec<_>>() {
-                self.with(id, |session, io| session.abort(io, Failure::Stopped));
+                self.with_session(id, |session, io| session.abort(io, Failure::Stopped));
             }
         }
         let is_stopping = matches!(self.state, State::Draining(_) | State::Stopping);
@@ -175,15 +176,15 @@ impl Machine for Forwarder {
         self.io.clock.advance(now);
         match input {
             Input::Accepted { conn, peer, .. } => self.accept(conn, peer),
-            Input::Resolved { ask, result } => self.resolved(ask, result),
-            Input::Connected { conn, .. } => self.with_dialer(conn, Dialer::connected),
-            Input::Negotiated { conn, .. } => self.with_dialer(conn, Dialer::established),
-            Input::Received { conn, bytes } => self.event(conn, Event::Received(bytes)),
-            Input::Sent { conn, count } => self.event(conn, Event::Sent(count)),
-            Input::Eof { conn } => self.event(conn, Event::Eof),
-            Input::Truncated { conn } => self.event(conn, Event::Truncated),
+            Input::Resolved { ask, result } => self.on_resolved(ask, result),
+            Input::Connected { conn, .. } => self.with_dialer(conn, Dialer::on_connected),
+            Input::Negotiated { conn, .. } => self.with_dialer(conn, Dialer::on_established),
+            Input::Received { conn, bytes } => self.on_socket_event(conn, Event::Received(bytes)),
+            Input::Sent { conn, count } => self.on_socket_event(conn, Event::Sent(count)),
+            Input::Eof { conn } => self.on_socket_event(conn, Event::Eof),
+            Input::Truncated { conn } => self.on_socket_event(conn, Event::Truncated),
             Input::Unreachable { conn, fault } | Input::Lost { conn, fault } => {
-                self.event(conn, Event::Lost(fault));
+                self.on_socket_event(conn, Event::Lost(fault));
             }
             Input::Unlistened(_) => self.listening = false,
             Input::Letter(Message::Drain) => self.drain(),
@@ -206,7 +207,7 @@ impl Machine for Forwarder {
     fn tick(&mut self, now: Instant) {
         let now = self.io.clock.advance(now);
         while let Some(id) = self.timers.pop(now) {
-            self.with(id, Session::tick);
+            self.with_session(id, Session::tick);
         }
         self.continue_shutdown();
     }

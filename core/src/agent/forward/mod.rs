@@ -33,9 +33,9 @@ pub struct Options {
     /// The token to present.
     pub token: Option<Token>,
     /// How long open connections may continue after [`Message::Drain`].
-    pub grace: Duration,
+    pub grace_period: Duration,
     /// The memory for the buffers of resumable connections, which forwarders can share.
-    pub budget: MemoryBudget,
+    pub memory_budget: MemoryBudget,
 }
 
 /// A control message for a [`Forwarder`].
@@ -74,9 +74,9 @@ pub struct Outcome {
     /// The client's address.
     pub peer: SocketAddr,
     /// The number of bytes from the client.
-    pub sent: u64,
+    pub bytes_sent: u64,
     /// The number of bytes from the service.
-    pub received: u64,
+    pub bytes_received: u64,
     /// The first failure, or `None` if both directions ended cleanly.
     pub failure: Option<Failure>,
 }
@@ -102,7 +102,7 @@ pub enum Failure {
     /// The server reset an established connection, or the connection to the server was lost.
     Reset(Reason),
     /// The agent that held the connection is offline, and another agent has started since.
-    Replaced,
+    AgentReplaced,
     /// The connection lost its call while its agent was shutting down.
     AgentStopped,
     /// A suspended connection was refused or has expired. Contains the last attempt's failure.

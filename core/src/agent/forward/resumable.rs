@@ -1,7 +1,7 @@
 //! Keeps a resumable connection supplied with a WebSocket (`spec/resumption.md`).
 
 use super::dialer::Dialer;
-use super::handshake::Opened;
+use super::handshake::OpenWebSocket;
 use super::io::{Io, SessionId};
 use super::{Failure, Report};
 use crate::basics::backoff::Backoff;
@@ -19,7 +19,7 @@ use crate::protocols::tcp::{Action, Stream};
 /// The forwarder's end of a resumable connection. A silent WebSocket stays open until another one
 /// replaces it, because it may only be slow.
 #[derive(Debug)]
-pub(super) struct Resumable {
+pub(super) struct ResumableConnection {
     machine: Machine,
     peer: SocketAddr,
     dialer: Dialer,
@@ -52,22 +52,22 @@ struct Suspension {
     failure: Failure,
 }
 
-impl Resumable {
+impl ResumableConnection {
     pub(super) fn new(
         io: &Io,
         (session, peer): (SessionId, SocketAddr),
         Grant { ticket, timeout }: Grant,
-        opened: Opened,
+        opened: OpenWebSocket,
     ) -> Self {
-        let machine = Machine::new(io.now(), Role::Forwarder, timeout, &io.options.budget);
+        let machine = Machine::new(io.now(), Role::Forwarder, timeout, &io.options.memory_budget);
         let (dialer, socket, stage) = (Dialer::new(session, Some(ticket)), None, Stage::Running);
         let mut this = Self { machine, peer, dialer, socket, stage, suspension: None };
         this.machine.on_round_trip(io.now(), opened.round_trip);
-        this.adopt(io, opened);
+        this.attach_socket(io, opened);
         this
     }
 
-    pub(super) fn event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
+    pub(super) fn on_socket_event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
         match &mut self.socket {
             Some((own, stream)) if *own == conn => {
                 if let (Some(suspension), Event::Received(_)) = (&mut self.suspension, &event) {
@@ -75,7 +75,7 @@ impl Resumable {
                 }
                 stream.on_socket_event(io.now(), event);
             }
-            _ => self.dialer.event(io, conn, event),
+            _ => self.dialer.on_socket_event(io, conn, event),
         }
     }
 
@@ -185,7 +185,7 @@ impl Resumable {
         }
         while self.poll_socket(io) {}
         if let Some((conn, stream)) = &self.socket {
-            io.update(*conn, stream.outbox(), stream.read_capacity());
+            io.update_interest(*conn, stream.outbox(), stream.read_capacity());
         }
         None
     }
@@ -213,12 +213,12 @@ impl Resumable {
     }
 
     /// Returns whether the client's data has all been delivered, and the server is now unreachable.
-    pub(super) fn is_stranded(&self) -> bool {
+    pub(super) fn only_awaits_unreachable_server(&self) -> bool {
         let is_outage = |it: &Suspension| it.failure == SILENT || it.attempts > OUTAGE_ATTEMPTS;
         self.suspension.as_ref().is_some_and(is_outage) && self.machine.has_delivered_all()
     }
 
-    pub(super) fn unacknowledged(&self) -> usize {
+    pub(super) fn unacknowledged_bytes(&self) -> usize {
         self.machine.unacknowledged_bytes()
     }
 
@@ -231,7 +231,7 @@ impl Resumable {
         let Some((conn, stream)) = &mut self.socket else { return false };
         let Some(action) = stream.poll() else { return false };
         match action {
-            Action::Finish => io.finish(*conn),
+            Action::Finish => io.shutdown_write(*conn),
             Action::Closed => {
                 io.close(*conn, stream.was_truncated());
                 self.socket = None;
@@ -260,7 +260,7 @@ impl Resumable {
                 self.drop_socket(io);
                 self.machine.on_round_trip(io.now(), opened.round_trip);
                 self.machine.attach(io.now());
-                self.adopt(io, opened);
+                self.attach_socket(io, opened);
                 Ok(())
             }
             Err(failure) => self.on_failure(io, failure),
@@ -271,7 +271,7 @@ impl Resumable {
         let (now, may_have_call) = (io.now(), self.may_have_call());
         // Without a suspension, the old WebSocket has recovered.
         let Some(suspension) = &mut self.suspension else { return Ok(()) };
-        let is_replaced = failure == Failure::Replaced && !suspension.was_silent;
+        let is_replaced = failure == Failure::AgentReplaced && !suspension.was_silent;
         suspension.replaced_at = is_replaced.then(|| suspension.replaced_at.unwrap_or(now));
         // Some gateways verify tokens too.
         if failure.gateway_fault().is_some() && suspension.failure.gateway_fault().is_none() {
@@ -338,7 +338,7 @@ impl Resumable {
         })
     }
 
-    fn adopt(&mut self, io: &Io, Opened { conn, mut stream, .. }: Opened) {
+    fn attach_socket(&mut self, io: &Io, OpenWebSocket { conn, mut stream, .. }: OpenWebSocket) {
         stream.add_credit(io.now(), io.limits.window_bytes);
         // The second window lets a full read leave in one record.
         self.machine.credit(io.limits.window_bytes.saturating_mul(2));

@@ -1,9 +1,9 @@
 //! One forwarded connection: the client's socket and the WebSocket that carries its bytes.
 
 use super::dialer::Dialer;
-use super::handshake::Opened;
+use super::handshake::OpenWebSocket;
 use super::io::{Io, SessionId};
-use super::resumable::Resumable;
+use super::resumable::ResumableConnection;
 use super::{Failure, Outcome, Report};
 use crate::basics::id::ConnId;
 use crate::basics::outbox::Outbox;
@@ -30,7 +30,7 @@ pub(super) struct Session {
 enum Server {
     Dialing(Box<Dialer>),
     Open(ConnId, Box<Stream>),
-    Resumable(Box<Resumable>),
+    Resumable(Box<ResumableConnection>),
     Closed,
 }
 
@@ -44,17 +44,17 @@ impl Session {
             id,
             client: Some((conn, stream)),
             server: Server::Dialing(dialer),
-            outcome: Outcome { peer, sent: 0, received: 0, failure: None },
+            outcome: Outcome { peer, bytes_sent: 0, bytes_received: 0, failure: None },
         }
     }
 
     /// Handles an event on either socket.
-    pub(super) fn event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
+    pub(super) fn on_socket_event(&mut self, io: &mut Io, conn: ConnId, event: Event) {
         match (&mut self.client, &mut self.server) {
             (Some((own, stream)), _) if *own == conn => stream.on_socket_event(io.now(), event),
             (_, Server::Open(_, stream)) => stream.on_socket_event(io.now(), event),
-            (_, Server::Dialing(dialer)) => dialer.event(io, conn, event),
-            (_, Server::Resumable(server)) => server.event(io, conn, event),
+            (_, Server::Dialing(dialer)) => dialer.on_socket_event(io, conn, event),
+            (_, Server::Resumable(server)) => server.on_socket_event(io, conn, event),
             (_, Server::Closed) => debug_assert!(false, "{conn:?} is closed"),
         }
     }
@@ -96,21 +96,21 @@ impl Session {
     pub(super) fn run(&mut self, io: &mut Io) -> Option<Outcome> {
         while self.poll_server(io) || self.poll_client(io) {}
         if let Server::Open(conn, stream) = &self.server {
-            io.update(*conn, stream.outbox(), stream.read_capacity());
+            io.update_interest(*conn, stream.outbox(), stream.read_capacity());
         }
         if let Some((conn, stream)) = &self.client {
-            io.update(*conn, stream.outbox(), stream.read_capacity());
+            io.update_interest(*conn, stream.outbox(), stream.read_capacity());
         }
         let is_closed = self.client.is_none() && matches!(self.server, Server::Closed);
         is_closed.then(|| self.outcome.clone())
     }
 
-    pub(super) fn unacknowledged(&self) -> usize {
-        if let Server::Resumable(server) = &self.server { server.unacknowledged() } else { 0 }
+    pub(super) fn unacknowledged_bytes(&self) -> usize {
+        if let Server::Resumable(server) = &self.server { server.unacknowledged_bytes() } else { 0 }
     }
 
-    pub(super) fn is_stranded(&self) -> bool {
-        matches!(&self.server, Server::Resumable(server) if server.is_stranded())
+    pub(super) fn only_awaits_unreachable_server(&self) -> bool {
+        matches!(&self.server, Server::Resumable(server) if server.only_awaits_unreachable_server())
     }
 
     pub(super) fn dialer(&mut self) -> Option<&mut Dialer> {
@@ -163,7 +163,7 @@ impl Session {
             Server::Resumable(server) => {
                 match (server.poll(io), &mut self.client) {
                     (Some(Ok(action)), Some((conn, client))) => {
-                        self.outcome.received += relay(io, *conn, action, Some(client));
+                        self.outcome.bytes_received += relay(io, *conn, action, Some(client));
                     }
                     (Some(Ok(_)), None) => {}
                     (Some(Err(failure)), _) => self.abort(io, failure),
@@ -182,7 +182,7 @@ impl Session {
             self.server = Server::Closed;
         } else {
             let client = self.client.as_mut().map(|(_, stream)| stream);
-            self.outcome.received += relay(io, conn, action, client);
+            self.outcome.bytes_received += relay(io, conn, action, client);
         }
         true
     }
@@ -199,19 +199,19 @@ impl Session {
         } else if let (Server::Resumable(server), false) =
             (&mut self.server, action == Action::Finish)
         {
-            self.outcome.sent += server.relay(io.now(), action);
+            self.outcome.bytes_sent += server.relay(io.now(), action);
         } else {
             let server =
                 if let Server::Open(_, it) = &mut self.server { Some(&mut **it) } else { None };
-            self.outcome.sent += relay(io, *conn, action, server);
+            self.outcome.bytes_sent += relay(io, *conn, action, server);
         }
         true
     }
 
-    fn open(&mut self, io: &mut Io, mut opened: Opened) {
+    fn open(&mut self, io: &mut Io, mut opened: OpenWebSocket) {
         let (now, window) = (io.now(), opened.grant.map_or(io.limits.window_bytes, |_| 0));
         self.server = if let Some(grant) = opened.grant {
-            let server = Resumable::new(io, (self.id, self.outcome.peer), grant, opened);
+            let server = ResumableConnection::new(io, (self.id, self.outcome.peer), grant, opened);
             Server::Resumable(Box::new(server))
         } else {
             opened.stream.add_credit(now, window);
@@ -235,7 +235,7 @@ fn relay(io: &mut Io, conn: ConnId, action: Action, other: Option<&mut Stream>) 
             return count;
         }
         (Action::Written(count), Some(other)) => other.add_credit(io.now(), count),
-        (Action::Finish, _) => io.finish(conn),
+        (Action::Finish, _) => io.shutdown_write(conn),
         (Action::Data { .. } | Action::Written(_), None) => {}
         (Action::Reset(_) | Action::Closed, _) => debug_assert!(false, "the caller handles these"),
     }

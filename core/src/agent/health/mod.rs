@@ -10,14 +10,14 @@
 //! - Every check has exactly one result, at the latest when it times out.
 //! - The tunnels of a listener report it as unhealthy exactly while its state is not `Healthy`.
 
-mod greeting;
+mod banner;
 pub(crate) mod options;
 mod probe;
 mod recovery;
 
-use super::io::{Change, Connection, Io, Timer};
+use super::dns_cache::{Resolved, Waiter};
+use super::io::{Connection, ConnectionEvent, Io, Timer};
 use super::listeners::{Listener, ListenerKey, Listeners};
-use super::names::{Resolved, Waiter};
 use super::uplinks::Uplinks;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
@@ -27,14 +27,14 @@ use crate::basics::sorted_map::SortedMap;
 use crate::interface::event::{Event, HealthFailure};
 use crate::interface::host::{Action, Fault, Transport};
 use crate::protocols::head::{Fields, RequestHead};
-use greeting::Greeting;
+use banner::BannerReader;
 use http::Method;
 use options::{HealthCheck, HealthProbe};
 use probe::{Probe, Progress};
 
 /// The health checks of all listeners that have one.
 #[derive(Debug)]
-pub(super) struct Health {
+pub(super) struct HealthChecker {
     checks: SortedMap<ListenerKey, Check>,
     probes: ConnMap<Probe>,
     /// The number of checks in progress.
@@ -56,9 +56,9 @@ struct Check {
     state: State,
     phase: Phase,
     /// The index of the address that the current check has tried first.
-    first: usize,
+    first_address_index: usize,
     /// Whether the service blocks hosts that complete connections without logging in.
-    penalized: bool,
+    blocks_probing_hosts: bool,
     /// Whether the check is not configured, and ends when the service has recovered.
     temporary: bool,
 }
@@ -88,7 +88,7 @@ enum Phase {
     Discarding(ConnId),
 }
 
-impl Health {
+impl HealthChecker {
     pub(super) fn new(limits: &Limits) -> Self {
         let limits = Arc::new(Limits { response_timeout: Duration::MAX, ..limits.clone() });
         Self { checks: SortedMap::new(), probes: ConnMap::new(), running: 0, limits }
@@ -100,8 +100,8 @@ impl Health {
             options,
             state: State::Unknown,
             phase: Phase::Waiting,
-            first: 0,
-            penalized: false,
+            first_address_index: 0,
+            blocks_probing_hosts: false,
             temporary: false,
         };
         self.checks.insert(key, check);
@@ -190,24 +190,25 @@ impl Health {
             Phase::Resolving => {
                 let (service, timeout) =
                     (cx.listeners.get(key).backend.service, check.options.timeout);
-                cx.io.names.leave(service, Waiter::Health(key));
+                cx.io.dns_cache.remove_waiter(service, Waiter::Health(key));
                 schedule(cx.io, key, timeout);
                 self.dial(cx, key, 0, Fault::TimedOut);
             }
             Phase::Probing { conn, tried } => {
-                let (first, state, timeout) = (check.first, check.state, check.options.timeout);
+                let (first, state, timeout) =
+                    (check.first_address_index, check.state, check.options.timeout);
                 if self.probes.get(conn).is_some_and(Probe::is_dialing) {
                     let service = cx.listeners.get(key).backend.service;
-                    cx.io.names.skip(service, first + tried);
+                    cx.io.dns_cache.skip_address(service, first + tried);
                     // The first check decides alone, so one silent address must not fail it.
                     if state == State::Unknown
-                        && cx.io.names.address(service, first, tried + 1).is_some()
+                        && cx.io.dns_cache.address(service, first, tried + 1).is_some()
                     {
                         self.close(cx.io, conn);
                         schedule(cx.io, key, timeout);
                         return self.dial(cx, key, tried + 1, Fault::TimedOut);
                     }
-                    cx.io.names.invalidate(service);
+                    cx.io.dns_cache.invalidate(service);
                 }
                 self.finish(cx, key, Err(HealthFailure::Timeout));
             }
@@ -222,25 +223,34 @@ impl Health {
     }
 
     /// Handles a change of a probe's connection.
-    pub(super) fn on_change(&mut self, cx: &mut Context<'_>, conn: ConnId, change: Change) {
+    pub(super) fn on_change(
+        &mut self,
+        cx: &mut Context<'_>,
+        conn: ConnId,
+        change: ConnectionEvent,
+    ) {
         let probe = self.probes.get_mut(conn).expect("the connection belongs to a probe");
         let key = probe.listener;
         match change {
-            Change::Connected if probe.is_dialing() => {
+            ConnectionEvent::Connected if probe.is_dialing() => {
                 probe.set_connected();
                 self.on_connected(cx, conn, key);
             }
-            Change::Lost(fault) if probe.is_dialing() => {
+            ConnectionEvent::Lost(fault) if probe.is_dialing() => {
                 let Phase::Probing { tried, .. } = self.check(key).phase else {
                     return debug_assert!(false, "only a check without a result dials");
                 };
                 let service = cx.listeners.get(key).backend.service;
-                cx.io.names.record_failure(service, self.check(key).first + tried, fault);
+                cx.io.dns_cache.record_failure(
+                    service,
+                    self.check(key).first_address_index + tried,
+                    fault,
+                );
                 cx.io.set_lost(conn, fault);
                 self.close(cx.io, conn);
                 self.dial(cx, key, tried + 1, fault);
             }
-            Change::Lost(fault) => {
+            ConnectionEvent::Lost(fault) => {
                 cx.io.set_lost(conn, fault);
                 // A response that arrived before the failure still counts.
                 self.poll(cx, conn);
@@ -248,7 +258,7 @@ impl Health {
                     self.finish(cx, key, Err(HealthFailure::Connection(fault)));
                 }
             }
-            Change::Connected | Change::Expiring | Change::Timeout => {}
+            ConnectionEvent::Connected | ConnectionEvent::Expiring | ConnectionEvent::Timeout => {}
         }
     }
 
@@ -263,7 +273,7 @@ impl Health {
                     self.finish(cx, key, result);
                 }
                 Progress::Result(result) => {
-                    self.record(cx, key, result);
+                    self.record_result(cx, key, result);
                     self.check(key).phase = Phase::Discarding(conn);
                 }
                 Progress::Done => {
@@ -271,7 +281,7 @@ impl Health {
                 }
             }
         }
-        cx.io.settle(conn, self.probes.get(conn));
+        cx.io.sync_interest(conn, self.probes.get(conn));
     }
 
     /// Dials the next address after `tried` have failed. If there is none, the check fails with
@@ -279,10 +289,13 @@ impl Health {
     fn dial(&mut self, cx: &mut Context<'_>, key: ListenerKey, tried: usize, fault: Fault) {
         let (listener, check) = (cx.listeners.get(key), self.check(key));
         if tried == 0 {
-            check.first = cx.io.names.first(listener.backend.service);
+            check.first_address_index =
+                cx.io.dns_cache.first_address_index(listener.backend.service);
         }
-        let Some(to) = cx.io.names.address(listener.backend.service, check.first, tried) else {
-            cx.io.names.invalidate(listener.backend.service);
+        let Some(to) =
+            cx.io.dns_cache.address(listener.backend.service, check.first_address_index, tried)
+        else {
+            cx.io.dns_cache.invalidate(listener.backend.service);
             return self.finish(cx, key, Err(HealthFailure::Connection(fault)));
         };
         let transport = match check.options.probe {
@@ -291,7 +304,7 @@ impl Health {
             HealthProbe::Tcp => Transport::Plain,
             HealthProbe::Http(_) => http2_transport(listener).unwrap_or(listener.backend.transport),
         };
-        let conn = cx.io.issue();
+        let conn = cx.io.allocate_id();
         check.phase = Phase::Probing { conn, tried };
         cx.io.dial_service(conn, listener.backend.service, to, transport);
         let half_open = check.is_half_open(listener);
@@ -321,7 +334,7 @@ impl Health {
             http2_transport(listener).map(|_| scheme),
             Arc::clone(&self.limits),
         );
-        cx.io.mark(conn);
+        cx.io.mark_dirty(conn);
     }
 
     /// Passes a TCP check whose dial has succeeded.
@@ -333,10 +346,10 @@ impl Health {
         let Some(service) = cx.io.peer(conn).filter(|_| greets && !probe.half_open) else {
             return self.finish(cx, key, Ok(()));
         };
-        probe.greet(Greeting::new(tcp.and_then(|tcp| tcp.proxy_protocol), service));
-        cx.io.settle(conn, Some(&*probe));
+        probe.start_banner_read(BannerReader::new(tcp.and_then(|tcp| tcp.proxy_protocol), service));
+        cx.io.sync_interest(conn, Some(&*probe));
         cx.io.push(Action::Finish(conn));
-        self.record(cx, key, Ok(()));
+        self.record_result(cx, key, Ok(()));
         self.check(key).phase = Phase::Discarding(conn);
     }
 
@@ -347,13 +360,13 @@ impl Health {
         key: ListenerKey,
         result: Result<(), HealthFailure>,
     ) {
-        self.record(cx, key, result);
+        self.record_result(cx, key, result);
         self.stop(cx, key);
     }
 
     /// Applies the result of the current check, unless it already has one, and reports a change of
     /// health to the nodes and the log.
-    fn record(
+    fn record_result(
         &mut self,
         cx: &mut Context<'_>,
         key: ListenerKey,
@@ -387,7 +400,9 @@ impl Health {
         match core::mem::replace(&mut check.phase, Phase::Waiting) {
             Phase::Waiting => return,
             Phase::Resolving => {
-                cx.io.names.leave(cx.listeners.get(key).backend.service, Waiter::Health(key));
+                cx.io
+                    .dns_cache
+                    .remove_waiter(cx.listeners.get(key).backend.service, Waiter::Health(key));
             }
             Phase::Probing { conn, .. } | Phase::Discarding(conn) => self.close(cx.io, conn),
         }
@@ -398,8 +413,8 @@ impl Health {
     /// Closes a probe's connection, if it is still open.
     fn close(&mut self, io: &mut Io, conn: ConnId) {
         let Some(probe) = self.probes.remove(conn) else { return };
-        self.check(probe.listener).penalized |= probe.prefix.penalizes_checks();
-        if let Some(greeting) = probe.greeting() {
+        self.check(probe.listener).blocks_probing_hosts |= probe.prefix.blocks_probing_hosts();
+        if let Some(greeting) = probe.banner_reader() {
             io.close(conn, false, !greeting.outbox.is_empty());
         } else {
             // A FIN would complete the handshake of a half-open connection.
@@ -417,7 +432,7 @@ impl Check {
     /// protocol receives that protocol's own form of a configured check, unless it penalizes that.
     fn is_half_open(&self, listener: &Listener) -> bool {
         let Some(tcp) = listener.tcp.filter(|_| !listener.backend.is_unix()) else { return false };
-        let is_wanted = tcp.proxy_protocol.is_none() || self.penalized || self.temporary;
+        let is_wanted = tcp.proxy_protocol.is_none() || self.blocks_probing_hosts || self.temporary;
         is_wanted && tcp.half_open && self.options.probe == HealthProbe::Tcp
     }
 
@@ -426,7 +441,10 @@ impl Check {
         // Such a service never passes an HTTP check.
         let is_settled = listener.tcp.is_none() || matches!(self.state, State::Healthy(_));
         // A client of a Unix socket has no address to block.
-        self.penalized && !self.is_half_open(listener) && is_settled && !listener.backend.is_unix()
+        self.blocks_probing_hosts
+            && !self.is_half_open(listener)
+            && is_settled
+            && !listener.backend.is_unix()
     }
 }
 
@@ -434,10 +452,10 @@ impl State {
     /// Returns the state after a check has passed or failed.
     const fn next(self, passed: bool, options: &HealthCheck) -> Self {
         match (self, passed) {
-            (Self::Healthy(count), false) if count + 1 < options.failures => {
+            (Self::Healthy(count), false) if count + 1 < options.unhealthy_threshold => {
                 Self::Healthy(count + 1)
             }
-            (Self::Unhealthy(count), true) if count + 1 < options.successes => {
+            (Self::Unhealthy(count), true) if count + 1 < options.healthy_threshold => {
                 Self::Unhealthy(count + 1)
             }
             (_, true) => Self::Healthy(0),
@@ -454,7 +472,7 @@ fn schedule(io: &mut Io, key: ListenerKey, delay: Duration) {
 
 /// Returns the transport if the service receives ordinary requests over HTTP/2.
 fn http2_transport(listener: &Listener) -> Option<Transport> {
-    listener.backend.http2(&Fields::new(), false)
+    listener.backend.http2_transport(&Fields::new(), false)
 }
 
 /// Lets a service recognize health checks, for example to omit them from its log.

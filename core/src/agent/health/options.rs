@@ -15,9 +15,9 @@ pub struct HealthCheck {
     /// The maximum time until the response headers arrive.
     pub timeout: Duration,
     /// The number of consecutive failed checks that make a healthy service unhealthy.
-    pub failures: usize,
+    pub unhealthy_threshold: usize,
     /// The number of consecutive passed checks that make an unhealthy service healthy.
-    pub successes: usize,
+    pub healthy_threshold: usize,
 }
 
 impl HealthCheck {
@@ -28,7 +28,7 @@ impl HealthCheck {
     /// `HAProxy`.
     pub const fn new(probe: HealthProbe) -> Self {
         let (interval, timeout) = (Duration::from_secs(2), Duration::from_secs(2));
-        Self { probe, interval, timeout, failures: 3, successes: 2 }
+        Self { probe, interval, timeout, unhealthy_threshold: 3, healthy_threshold: 2 }
     }
 }
 

@@ -1,6 +1,6 @@
 //! The connection of one health check.
 
-use super::greeting::{Greeting, Prefix};
+use super::banner::{BannerReader, Prefix};
 use crate::agent::io::{Connection, next_deadline};
 use crate::agent::listeners::ListenerKey;
 use crate::basics::limits::Limits;
@@ -31,7 +31,7 @@ enum Stage {
     Dialing,
     /// The connection is established, and has no request.
     Connected,
-    Greeting(Box<Greeting>),
+    ReadingBanner(Box<BannerReader>),
     Http1(Box<http1::Machine>),
     Http2(Box<http2::Machine>),
 }
@@ -55,12 +55,12 @@ impl Probe {
     }
 
     /// Starts the exchange with a TCP service.
-    pub(super) fn greet(&mut self, greeting: Greeting) {
-        self.stage = Stage::Greeting(Box::new(greeting));
+    pub(super) fn start_banner_read(&mut self, greeting: BannerReader) {
+        self.stage = Stage::ReadingBanner(Box::new(greeting));
     }
 
-    pub(super) fn greeting(&self) -> Option<&Greeting> {
-        if let Stage::Greeting(greeting) = &self.stage { Some(greeting) } else { None }
+    pub(super) fn banner_reader(&self) -> Option<&BannerReader> {
+        if let Stage::ReadingBanner(greeting) = &self.stage { Some(greeting) } else { None }
     }
 
     /// Sends a request over HTTP/1, or over HTTP/2 if `scheme` is set.
@@ -92,9 +92,11 @@ impl Probe {
         loop {
             let progress = match &mut self.stage {
                 Stage::Dialing | Stage::Connected => return None,
-                Stage::Greeting(greeting) => return greeting.is_done().then_some(Progress::Done),
+                Stage::ReadingBanner(greeting) => {
+                    return greeting.is_done().then_some(Progress::Done);
+                }
                 Stage::Http1(http) => match http.poll()? {
-                    http1::Action::Response { head, .. } => judge(head.status),
+                    http1::Action::Response { head, .. } => classify_status(head.status),
                     http1::Action::Failed { reason, .. } => {
                         Some(Progress::Result(Err(HealthFailure::Response(reason))))
                     }
@@ -106,7 +108,7 @@ impl Probe {
                     | http1::Action::Taken(_) => None,
                 },
                 Stage::Http2(http) => match http.poll()? {
-                    http2::Action::Response { head, .. } => judge(head.status),
+                    http2::Action::Response { head, .. } => classify_status(head.status),
                     http2::Action::Failed { reason, .. } => {
                         Some(Progress::Result(Err(HealthFailure::Response(reason))))
                     }
@@ -127,7 +129,7 @@ impl Probe {
 
 /// Returns the result for a response status, or `None` for an interim response. Like Kubernetes,
 /// the agent accepts a redirect. It does not follow the redirect.
-fn judge(status: StatusCode) -> Option<Progress> {
+fn classify_status(status: StatusCode) -> Option<Progress> {
     let passes = status.is_success() || status.is_redirection();
     let result = if passes { Ok(()) } else { Err(HealthFailure::Status(status.as_u16())) };
     (!status.is_informational()).then_some(Progress::Result(result))
@@ -140,7 +142,7 @@ impl Connection for Probe {
         }
         match &mut self.stage {
             Stage::Dialing | Stage::Connected => {}
-            Stage::Greeting(greeting) => greeting.feed(event),
+            Stage::ReadingBanner(greeting) => greeting.feed(event),
             Stage::Http1(http) => http.handle(now, event.into()),
             Stage::Http2(http) => http.handle(now, event.into()),
         }
@@ -149,7 +151,7 @@ impl Connection for Probe {
     /// The timeout of a check belongs to its listener, because a check can dial several addresses.
     fn tick(&mut self, now: Instant) -> bool {
         match &mut self.stage {
-            Stage::Dialing | Stage::Connected | Stage::Greeting(_) => {}
+            Stage::Dialing | Stage::Connected | Stage::ReadingBanner(_) => {}
             Stage::Http1(http) => http.tick(now),
             Stage::Http2(http) => http.tick(now),
         }
@@ -158,7 +160,7 @@ impl Connection for Probe {
 
     fn deadline(&self) -> Option<Instant> {
         match &self.stage {
-            Stage::Dialing | Stage::Connected | Stage::Greeting(_) => None,
+            Stage::Dialing | Stage::Connected | Stage::ReadingBanner(_) => None,
             Stage::Http1(http) => next_deadline(None, http.deadline()),
             Stage::Http2(http) => next_deadline(None, http.deadline()),
         }
@@ -167,7 +169,7 @@ impl Connection for Probe {
     fn outbox(&self) -> Option<&Outbox> {
         match &self.stage {
             Stage::Dialing | Stage::Connected => None,
-            Stage::Greeting(greeting) => Some(&greeting.outbox),
+            Stage::ReadingBanner(greeting) => Some(&greeting.outbox),
             Stage::Http1(http) => Some(http.outbox()),
             Stage::Http2(http) => Some(http.outbox()),
         }
@@ -176,7 +178,7 @@ impl Connection for Probe {
     fn read_capacity(&self) -> usize {
         match &self.stage {
             Stage::Dialing | Stage::Connected => 0,
-            Stage::Greeting(greeting) => greeting.capacity,
+            Stage::ReadingBanner(greeting) => greeting.capacity,
             Stage::Http1(http) => http.read_capacity(),
             Stage::Http2(http) => http.read_capacity(),
         }

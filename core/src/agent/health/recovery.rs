@@ -4,12 +4,12 @@
 //! lets all nodes and workers avoid it at once, and none of them has to probe it with real requests.
 
 use super::options::{HealthCheck, HealthProbe};
-use super::{Context, Health, Phase, State};
+use super::{Context, HealthChecker, Phase, State};
 use crate::agent::listeners::ListenerKey;
 use crate::interface::event::{Event, HealthFailure};
 use crate::interface::host::Fault;
 
-impl Health {
+impl HealthChecker {
     /// Treats a listener's service as unhealthy until it accepts a connection. A configured check
     /// takes precedence.
     pub(in crate::agent) fn await_recovery(
@@ -26,7 +26,7 @@ impl Health {
         self.add(
             cx,
             key,
-            HealthCheck { timeout, successes: 1, ..HealthCheck::new(HealthProbe::Tcp) },
+            HealthCheck { timeout, healthy_threshold: 1, ..HealthCheck::new(HealthProbe::Tcp) },
         );
         let check = self.check(key);
         (check.state, check.temporary) = (State::Unhealthy(0), true);

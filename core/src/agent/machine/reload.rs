@@ -20,9 +20,9 @@ impl Agent {
         {
             self.services.add(self.listeners.get(key).backend.key);
             self.set_routes(key, &routes);
-            self.links.track(&mut self.io, key, self.listeners.get(key));
+            self.link_expiry.track(&mut self.io, key, self.listeners.get(key));
             if let Some(check) = check {
-                self.check(|health, cx| health.add(cx, key, check));
+                self.with_health_context(|health, cx| health.add(cx, key, check));
             }
             self.tunnels.add(self.io.now(), key, self.listeners.get(key));
             if self.phase == Phase::Running {
@@ -39,7 +39,7 @@ impl Agent {
         // An offline listener starts over, because the server may have rejected it for good.
         if let Some(key) = self.listeners.key_of(id)
             && (self.tunnels.is_online(key)
-                || self.calls.any_of(key)
+                || self.calls.has_calls_for_listener(key)
                 || self.services.has_resumable(key))
             && self.listeners.update(key, &options)
         {
@@ -47,9 +47,9 @@ impl Agent {
             self.tunnels.update(&mut self.io, key, self.listeners.get(key));
             self.apply_rule(key, options.rule.as_ref());
             let check = options.health_check.filter(|_| options.in_process.is_none());
-            self.check(|health, cx| health.update(cx, key, check));
+            self.with_health_context(|health, cx| health.update(cx, key, check));
             for call in self.calls.denied_by(key, self.listeners.get(key)) {
-                self.serve(|services, cx| services.abort(cx, call, Reason::Forbidden));
+                self.with_call_context(|services, cx| services.abort(cx, call, Reason::Forbidden));
             }
             return;
         }
@@ -75,7 +75,8 @@ impl Agent {
         for backend in self.listeners.set_routes(&mut self.io, key, routes) {
             self.services.add(backend);
         }
-        let unused = self.listeners.take_retired(key, |backend| self.calls.any_to(backend));
+        let unused =
+            self.listeners.take_retired(key, |backend| self.calls.has_calls_for_backend(backend));
         self.free_backends(unused);
     }
 
@@ -83,11 +84,11 @@ impl Agent {
     fn free_backends(&mut self, backends: Vec<Backend>) {
         let io = &mut self.io;
         for Backend { key, service, .. } in backends {
-            io.timers.forget(Timer::Held(key));
+            io.timers.forget(Timer::ServiceRetry(key));
             self.calls.held.remove(&key);
             self.services.remove(io, key);
-            if io.names.release(service) {
-                io.timers.forget(Timer::Name(service));
+            if io.dns_cache.release(service) {
+                io.timers.forget(Timer::Dns(service));
                 self.services.remove_pool(service);
             }
         }
@@ -95,23 +96,23 @@ impl Agent {
 
     /// Follows the reload of a listener, whose configuration now has `rule`.
     fn apply_rule(&mut self, key: ListenerKey, rule: Option<&Rule>) {
-        self.links.track(&mut self.io, key, self.listeners.get(key));
+        self.link_expiry.track(&mut self.io, key, self.listeners.get(key));
         if let Some(rule) = rule {
-            self.abort_barred(key, rule);
+            self.abort_unauthorized(key, rule);
         }
     }
 
     /// Aborts the calls of a listener that `rule` does not admit, such as open WebSockets.
-    fn abort_barred(&mut self, key: ListenerKey, rule: &Rule) {
-        for call in self.calls.barred_by(key, rule, self.io.unix_time()) {
-            self.serve(|services, cx| services.abort(cx, call, Reason::Forbidden));
+    fn abort_unauthorized(&mut self, key: ListenerKey, rule: &Rule) {
+        for call in self.calls.unauthorized_by(key, rule, self.io.unix_time()) {
+            self.with_call_context(|services, cx| services.abort(cx, call, Reason::Forbidden));
         }
     }
 
     pub(super) fn expire_links(&mut self) {
-        for key in self.links.check(&mut self.io) {
+        for key in self.link_expiry.check(&mut self.io) {
             if let Some(rule) = self.listeners.get(key).rule.clone() {
-                self.abort_barred(key, &rule);
+                self.abort_unauthorized(key, &rule);
             }
             self.tunnels.report_link_expiry(&mut self.io, key);
         }
@@ -121,23 +122,27 @@ impl Agent {
     pub(super) fn remove_listeners(&mut self, keys: &[ListenerKey]) {
         self.tunnels.stop(&mut self.io, keys);
         for key in keys {
-            self.serve(|services, cx| services.drain(cx, Some(*key)));
-            self.io.timers.schedule(Timer::Grace(Some(*key)), Some(self.io.now() + self.grace));
+            self.with_call_context(|services, cx| services.drain(cx, Some(*key)));
+            self.io
+                .timers
+                .schedule(Timer::GracePeriod(Some(*key)), Some(self.io.now() + self.grace_period));
         }
-        self.removed.extend(keys);
+        self.removed_listeners.extend(keys);
     }
 
     /// Frees the state of one removed listener whose tunnels have all closed. Returns `false` if
     /// there is none.
     pub(super) fn free_removed(&mut self) -> bool {
-        let is_closed = |key: &mut ListenerKey| !self.tunnels.uplinks.serves(*key);
-        let Some(key) = self.removed.extract_if(.., is_closed).next() else { return false };
-        self.serve(|services, cx| replay::abort_all(services, cx, Some(key)));
-        self.serve(|services, cx| services.end_resumable(cx, Some(key)));
-        debug_assert!(!self.calls.any_of(key), "a call outlived its tunnel");
-        self.check(|health, cx| health.remove(cx, key));
-        self.links.remove(key);
-        self.io.timers.forget(Timer::Grace(Some(key)));
+        let is_closed = |key: &mut ListenerKey| !self.tunnels.uplinks.has_connection(*key);
+        let Some(key) = self.removed_listeners.extract_if(.., is_closed).next() else {
+            return false;
+        };
+        self.with_call_context(|services, cx| replay::abort_all(services, cx, Some(key)));
+        self.with_call_context(|services, cx| services.reset_resumable(cx, Some(key)));
+        debug_assert!(!self.calls.has_calls_for_listener(key), "a call outlived its tunnel");
+        self.with_health_context(|health, cx| health.remove(cx, key));
+        self.link_expiry.remove(key);
+        self.io.timers.forget(Timer::GracePeriod(Some(key)));
         self.tunnels.remove(&mut self.io, key);
         let backends = self.listeners.remove(key);
         self.free_backends(backends);

@@ -20,7 +20,7 @@ pub(super) struct Backlog {
     waiting: SortedMap<ConnId, Instant>,
     /// New connections that the agent tried to unblock by closing an idle connection. Each entry
     /// holds the time of the dial and the time of that close.
-    freed: SortedMap<ConnId, (Instant, Instant)>,
+    unblocked: SortedMap<ConnId, (Instant, Instant)>,
     /// An estimate of the service's recent peak response latency. Each response sets it to that
     /// response's latency or to a quarter of the previous estimate, whichever is greater.
     latency: Duration,
@@ -31,15 +31,15 @@ pub(super) struct Backlog {
 
 impl Backlog {
     /// Records that a new connection is being dialed.
-    pub(super) fn dialled(&mut self, now: Instant, conn: ConnId) {
+    pub(super) fn on_dial(&mut self, now: Instant, conn: ConnId) {
         self.waiting.insert(conn, now);
     }
 
     /// Records the start of the first response on a new connection.
-    pub(super) fn answered(&mut self, now: Instant, conn: ConnId) {
+    pub(super) fn on_first_response(&mut self, now: Instant, conn: ConnId) {
         if let Some(dialled) = self.waiting.remove(&conn) {
             self.record_latency(now.since(dialled));
-        } else if let Some((dialled, freed)) = self.freed.remove(&conn) {
+        } else if let Some((dialled, freed)) = self.unblocked.remove(&conn) {
             // The service may have been working on the request before the idle connection was
             // closed, so the time since that close is only a lower bound on its latency.
             let least = now.since(freed);
@@ -63,12 +63,12 @@ impl Backlog {
     /// is assumed to accept the new connection that has waited longest.
     pub(super) fn record_idle_close(&mut self, now: Instant) {
         if let Some((next, dialled)) = self.waiting.pop_first() {
-            self.freed.insert(next, (dialled, now));
+            self.unblocked.insert(next, (dialled, now));
         }
     }
 
     /// Returns when to evict an idle connection, or `None` if no new connection is waiting.
-    pub(super) fn due(&self, now: Instant) -> Option<Instant> {
+    pub(super) fn eviction_deadline(&self, now: Instant) -> Option<Instant> {
         let (_, dialled) = self.waiting.first_key_value()?;
         let margin = if now < self.few_workers_until { FEW_WORKERS_MARGIN } else { MARGIN };
         Some(*dialled + self.latency + self.latency / 4 + margin)
@@ -77,7 +77,7 @@ impl Backlog {
     /// Stops tracking a closed connection.
     pub(super) fn forget(&mut self, conn: ConnId) {
         self.waiting.remove(&conn);
-        self.freed.remove(&conn);
+        self.unblocked.remove(&conn);
     }
 }
 

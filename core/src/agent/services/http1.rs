@@ -1,12 +1,12 @@
 //! HTTP/1 connections to local services, each of which carries one call at a time.
 
-use super::persistence::Persistence;
+use super::keep_alive_stats::KeepAliveStats;
 use super::pool::{Idle, Pool, keep_alive};
-use super::route::{Next, Path, Route};
+use super::route::{DialStep, Route, ServiceConnState};
 use crate::agent::backends::{BackendKey, PerBackend};
-use crate::agent::calls::{Call, CallId, Callers};
+use crate::agent::calls::{Call, CallContext, CallId};
+use crate::agent::dns_cache::NameId;
 use crate::agent::io::{Connection, Io, next_deadline};
-use crate::agent::names::NameId;
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
 use crate::basics::machine::Machine as _;
@@ -26,7 +26,7 @@ pub(super) struct Http1 {
     conns: ConnMap<Box<Conn>>,
     /// The connection pool of each service that has been dialed.
     pools: SortedMap<NameId, Pool>,
-    persistence: PerBackend<Persistence>,
+    keep_alive_stats: PerBackend<KeepAliveStats>,
     limits: Arc<Limits>,
 }
 
@@ -42,10 +42,10 @@ struct Conn {
     /// The HTTP/1 client state machine, or `None` while connecting.
     http: Option<client::Machine>,
     /// The deadline of the connect timeout or the idle timeout.
-    due: Option<Instant>,
+    deadline: Option<Instant>,
     /// When the connection was taken from the pool for the current call, or `None` if this is its
     /// first call.
-    reused: Option<Instant>,
+    reused_at: Option<Instant>,
     /// Whether connection-bound authentication was used, after which the service may attribute
     /// every request on the connection to that client.
     auth_bound: bool,
@@ -55,12 +55,12 @@ struct Conn {
     /// The only client address that may use this connection, if the service runs in this process.
     peer: Option<SocketAddr>,
     /// Whether the connection has been retired, so that it must not be reused.
-    expires: bool,
+    is_retired: bool,
     /// When the connection last became idle.
     idle_since: Instant,
     /// How long the connection may stay idle in the pool. Sending a request with a body sets this
     /// to zero, which prevents reuse, until the response shows that the service read the body.
-    keep: Duration,
+    idle_timeout: Duration,
 }
 
 impl Http1 {
@@ -68,13 +68,13 @@ impl Http1 {
         Self {
             conns: ConnMap::new(),
             pools: SortedMap::new(),
-            persistence: PerBackend::new(),
+            keep_alive_stats: PerBackend::new(),
             limits,
         }
     }
 
     pub(super) fn add(&mut self, backend: BackendKey) {
-        self.persistence.insert(backend, Persistence::default());
+        self.keep_alive_stats.insert(backend, KeepAliveStats::default());
     }
 
     pub(super) fn remove(&mut self, io: &mut Io, backend: BackendKey) {
@@ -82,7 +82,7 @@ impl Http1 {
         for conn in own.map(|(conn, _)| conn).collect::<Vec<_>>() {
             self.close(io, conn);
         }
-        self.persistence.remove(backend);
+        self.keep_alive_stats.remove(backend);
     }
 
     pub(super) fn remove_pool(&mut self, service: NameId) {
@@ -98,19 +98,26 @@ impl Http1 {
     }
 
     pub(super) fn awaits_response(&self, conn: ConnId) -> bool {
-        self.conns.get(conn).is_some_and(|local| local.is(client::Machine::awaits_response))
+        self.conns
+            .get(conn)
+            .is_some_and(|local| local.is_established_and(client::Machine::awaits_response))
     }
 
     /// Returns `true` if any byte of the current request on `conn` may have reached the service.
     pub(super) fn has_sent(&self, conn: ConnId) -> bool {
-        self.conns.get(conn).is_some_and(|local| local.is(client::Machine::has_sent))
+        self.conns
+            .get(conn)
+            .is_some_and(|local| local.is_established_and(client::Machine::has_sent))
     }
 
     /// Prevents the reuse of a connection, and closes it if it is idle.
     pub(super) fn retire(&mut self, io: &mut Io, conn: ConnId) {
         let Some(local) = self.conns.get_mut(conn) else { return };
-        local.expires = true;
-        if local.call.is_none() && local.due.is_some() && local.is(client::Machine::is_idle) {
+        local.is_retired = true;
+        if local.call.is_none()
+            && local.deadline.is_some()
+            && local.is_established_and(client::Machine::is_idle)
+        {
             self.close(io, conn);
         }
     }
@@ -128,11 +135,11 @@ impl Http1 {
             return debug_assert!(false, "a call is detached when its connection closes");
         };
         local.send(io.now(), event, false);
-        io.mark(conn);
+        io.mark_dirty(conn);
     }
 
     /// Sends a call on an idle connection, or opens a new one. A retry always gets a new one.
-    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
+    pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         let Some(call) = cx.calls.get_mut(id) else { return };
         if call.request.retries() > 0 || !self.reuse(cx.io, id, call) {
             let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
@@ -144,12 +151,12 @@ impl Http1 {
     fn reuse(&mut self, io: &mut Io, id: CallId, call: &mut Call) -> bool {
         let Route { service, backend, .. } = call.route;
         let Some(pool) = self.pools.get_mut(&service) else { return false };
-        let seen = self.persistence.at_mut(backend);
+        let seen = self.keep_alive_stats.at_mut(backend);
         while let Some(conn) = pool.take(io.now(), backend, &call.request, seen) {
             if let Some(local) = self.conns.get_mut(conn)
-                && local.is(client::Machine::is_idle)
+                && local.is_established_and(client::Machine::is_idle)
             {
-                (local.call, local.due, local.reused) = (Some(id), None, Some(io.now()));
+                (local.call, local.deadline, local.reused_at) = (Some(id), None, Some(io.now()));
                 local.start(io, conn, call);
                 self.evict_idle(io, service);
                 return true;
@@ -159,14 +166,20 @@ impl Http1 {
     }
 
     /// Takes the next step toward a new connection for a call.
-    pub(super) fn dial(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, next: Next) {
+    pub(super) fn dial(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        id: CallId,
+        route: Route,
+        next: DialStep,
+    ) {
         match next {
-            Next::Wait => {}
-            Next::Fail(fault) => cx.unreachable(id, fault),
-            Next::Dial(conn, to) => {
+            DialStep::Wait => {}
+            DialStep::Fail(fault) => cx.on_unreachable(id, fault),
+            DialStep::Dial(conn, to) => {
                 // If the service does not respond in time, an idle connection is evicted to unblock
                 // the new one.
-                self.pools.entry(route.service).or_default().backlog.dialled(cx.io.now(), conn);
+                self.pools.entry(route.service).or_default().backlog.on_dial(cx.io.now(), conn);
                 self.evict_idle(cx.io, route.service);
                 let due = cx.io.dial_service(conn, route.service, to, route.transport);
                 self.conns.insert(conn, Box::new(Conn::new(route, id, due)));
@@ -175,10 +188,10 @@ impl Http1 {
     }
 
     /// Sends the waiting call's request on a newly established connection.
-    pub(super) fn on_connected(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    pub(super) fn on_connected(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(local) = self.conns.get_mut(conn) else { return };
         local.http = Some(client::Machine::new(cx.io.now(), Arc::clone(&self.limits)));
-        local.due = None;
+        local.deadline = None;
         cx.listeners.set_reachable(local.backend);
         match local.call.and_then(|id| cx.calls.get_mut(id)) {
             Some(call) => local.start(cx.io, conn, call),
@@ -187,7 +200,7 @@ impl Http1 {
     }
 
     /// Handles a failed attempt to connect, by trying the next address.
-    fn on_dial_failed(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+    fn on_dial_failed(&mut self, cx: &mut CallContext<'_>, conn: ConnId, fault: Fault) {
         let id = self.close(cx.io, conn);
         if let Some((id, call)) = id.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
             let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
@@ -196,7 +209,7 @@ impl Http1 {
     }
 
     /// Handles a failed dial or an I/O error.
-    pub(super) fn on_lost(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+    pub(super) fn on_lost(&mut self, cx: &mut CallContext<'_>, conn: ConnId, fault: Fault) {
         let Some(http) = self.conns.get_mut(conn).and_then(|local| local.http.as_mut()) else {
             cx.io.set_lost(conn, fault);
             return self.on_dial_failed(cx, conn, fault);
@@ -209,7 +222,7 @@ impl Http1 {
         self.handle_actions(cx, conn);
         self.record_service_close(cx, conn);
         cx.io.set_lost(conn, fault);
-        let reused = self.conns.get(conn).is_some_and(|local| local.reused.is_some());
+        let reused = self.conns.get(conn).is_some_and(|local| local.reused_at.is_some());
         // The driver reports `Refused` if it has withdrawn a request that an in-process service had
         // not read.
         let in_process = self.conns.get(conn).is_some_and(|local| local.peer.is_some());
@@ -223,25 +236,25 @@ impl Http1 {
 
     /// Handles the connect timeout, or the timer of an idle connection: closes the connection if
     /// its idle timeout has expired, and otherwise checks for evictions.
-    pub(super) fn on_timeout(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    pub(super) fn on_timeout(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(local) = self.conns.get_mut(conn) else { return };
-        let (service, until) = (local.service, local.idle_since + local.keep);
+        let (service, until) = (local.service, local.idle_since + local.idle_timeout);
         if local.is_dialing() {
             self.on_dial_failed(cx, conn, Fault::TimedOut);
         } else if until <= cx.io.now() {
             self.close(cx.io, conn);
         } else {
-            local.due = Some(until);
+            local.deadline = Some(until);
             self.evict_idle(cx.io, service);
         }
     }
 
-    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    pub(super) fn poll(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         self.handle_actions(cx, conn);
-        cx.io.settle(conn, self.conns.get(conn).map(|local| &**local));
+        cx.io.sync_interest(conn, self.conns.get(conn).map(|local| &**local));
     }
 
-    fn handle_actions(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    fn handle_actions(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         while let Some(local) = self.conns.get_mut(conn)
             && let Some(http) = &mut local.http
             && let Some(action) = http.poll()
@@ -268,12 +281,12 @@ impl Http1 {
                 // The call has been canceled.
                 (_, None) => {}
                 (client::Action::Response { head, end }, Some(id)) => {
-                    let seen = self.persistence.at_mut(local.backend);
-                    seen.reuses_connections |= local.reused.is_some();
+                    let seen = self.keep_alive_stats.at_mut(local.backend);
+                    seen.reuses_connections |= local.reused_at.is_some();
                     if let Some(pool) = self.pools.get_mut(&local.service) {
-                        match local.reused {
+                        match local.reused_at {
                             Some(since) => pool.backlog.record_latency(cx.io.now().since(since)),
-                            None => pool.backlog.answered(cx.io.now(), conn),
+                            None => pool.backlog.on_first_response(cx.io.now(), conn),
                         }
                     }
                     if let Some(call) = cx.calls.get_mut(id) {
@@ -282,60 +295,65 @@ impl Http1 {
                     local.call = (!cx.response(id, head, end)).then_some(id);
                 }
                 (client::Action::Data { bytes, end }, Some(id)) => {
-                    local.call = (!cx.data(id, bytes, end)).then_some(id);
+                    local.call = (!cx.forward_data(id, bytes, end)).then_some(id);
                 }
                 (client::Action::Trailers(fields), Some(id)) => {
-                    local.call = (!cx.trailers(id, fields)).then_some(id);
+                    local.call = (!cx.forward_trailers(id, fields)).then_some(id);
                 }
-                (client::Action::Taken(count), Some(id)) => cx.taken(id, count),
+                (client::Action::Taken(count), Some(id)) => cx.return_credit(id, count),
             }
         }
     }
 
     /// Retries or resets the call on a connection that has failed.
-    fn fail(&mut self, cx: &mut Callers<'_>, conn: ConnId, reason: Reason) {
+    fn fail(&mut self, cx: &mut CallContext<'_>, conn: ConnId, reason: Reason) {
         if let Some(local) = self.conns.get_mut(conn)
             && let Some(id) = local.call.take()
-            && cx.fail(id, reason, local.reused.is_some(), local.is(client::Machine::has_sent))
+            && cx.fail(
+                id,
+                reason,
+                local.reused_at.is_some(),
+                local.is_established_and(client::Machine::has_sent),
+            )
         {
             self.connect(cx, id);
         }
     }
 
     /// Records how long a connection had been idle when the service closed it without responding.
-    fn record_service_close(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    fn record_service_close(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(local) = self.conns.get(conn) else { return };
         let now = cx.io.now();
         let end = match local.call.and_then(|id| cx.calls.get_mut(id)) {
             // Count the idle time only up to when the request was sent, because a service may stop
             // reading long before it closes the connection.
-            Some(call) => local.reused.filter(|_| call.response() == ResponseProgress::None),
+            Some(call) => local.reused_at.filter(|_| call.response() == ResponseProgress::None),
             // Record the close only if the connection has an idle timer. Otherwise it was never
             // pooled, because the agent chose not to reuse it or the service announced the close.
-            None => local.due.and(Some(now)),
+            None => local.deadline.and(Some(now)),
         };
         if let Some(end) = end.filter(|end| local.idle_since <= *end) {
-            let seen = self.persistence.at_mut(local.backend);
-            seen.ended(now, end.since(local.idle_since), local.call.is_some());
+            let seen = self.keep_alive_stats.at_mut(local.backend);
+            seen.record_idle_close(now, end.since(local.idle_since), local.call.is_some());
         }
     }
 
     /// Finishes an exchange and returns the connection to the pool, or closes it if it cannot be
     /// reused.
-    fn finish_exchange(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    fn finish_exchange(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(local) = self.conns.get_mut(conn) else { return };
         if let Some(id) = local.call.take() {
             cx.finish(id, None);
         }
         let now = cx.io.now();
         local.idle_since = now;
-        let lasts = !local.keep.is_zero() && !local.expires;
+        let lasts = !local.idle_timeout.is_zero() && !local.is_retired;
         if local.client.is_some() {
             // Keep a connection with connection-bound authentication longer, because authenticating
             // again would cost the client two more requests.
-            local.keep = self.limits.idle_timeout;
+            local.idle_timeout = self.limits.idle_timeout;
         }
-        local.due = Some(now + local.keep);
+        local.deadline = Some(now + local.idle_timeout);
         let Conn { service, backend, client, peer, auth_bound, .. } = **local;
         if !lasts || auth_bound && client.is_none() {
             self.close(cx.io, conn);
@@ -356,12 +374,12 @@ impl Http1 {
         {
             if due > now {
                 if let Some(local) = self.conns.get_mut(conn) {
-                    local.due = local.due.min(Some(due));
+                    local.deadline = local.deadline.min(Some(due));
                 }
-                return io.mark(conn);
+                return io.mark_dirty(conn);
             }
             pool.remove_idle(now, conn);
-            self.persistence.at_mut(backend).survived(now.since(since));
+            self.keep_alive_stats.at_mut(backend).record_idle_survival(now.since(since));
             self.close(io, conn);
         }
     }
@@ -369,7 +387,7 @@ impl Http1 {
     /// Closes a connection and removes it from its pool. Returns the call that was using it.
     pub(super) fn close(&mut self, io: &mut Io, conn: ConnId) -> Option<CallId> {
         let local = self.conns.remove(conn)?;
-        io.close(conn, local.is(client::Machine::is_idle), local.was_truncated());
+        io.close(conn, local.is_established_and(client::Machine::is_idle), local.was_truncated());
         if let Some(pool) = self.pools.get_mut(&local.service) {
             pool.backlog.forget(conn);
             if local.call.is_none() && pool.remove_idle(io.now(), conn) {
@@ -387,33 +405,34 @@ impl Conn {
             backend,
             call: Some(call),
             http: None,
-            due: Some(due),
-            reused: None,
+            deadline: Some(due),
+            reused_at: None,
             auth_bound: false,
             client: None,
             peer: None,
-            expires: false,
+            is_retired: false,
             idle_since: due,
-            keep: Duration::ZERO,
+            idle_timeout: Duration::ZERO,
         }
     }
 
     /// Returns `true` if the connection is established and its state machine satisfies `test`.
-    fn is(&self, test: impl FnOnce(&client::Machine) -> bool) -> bool {
+    fn is_established_and(&self, test: impl FnOnce(&client::Machine) -> bool) -> bool {
         self.http.as_ref().is_some_and(test)
     }
 
     /// Sends a call's request. On a reused connection, keeps a copy for a retry, because the
     /// service can close an idle connection at any moment.
     fn start(&mut self, io: &mut Io, conn: ConnId, Call { route, request, .. }: &mut Call) {
-        route.path = Path::Open { conn, stream: 0 };
+        route.path = ServiceConnState::Open { conn, stream: 0 };
         self.auth_bound |=
             request.head().is_some_and(|head| rules::uses_connection_auth(&head.fields));
-        (self.client, self.peer) = (request.client(), request.peer());
-        self.keep = if request.has_body() { Duration::ZERO } else { io.limits.pool_timeout };
+        (self.client, self.peer) = (request.client_connection_id(), request.peer());
+        self.idle_timeout =
+            if request.has_body() { Duration::ZERO } else { io.limits.pool_timeout };
         let upgrade = request.is_upgrade();
-        request.start(self.reused.is_some(), |event| self.send(io.now(), event, upgrade));
-        io.mark(conn);
+        request.start(self.reused_at.is_some(), |event| self.send(io.now(), event, upgrade));
+        io.mark_dirty(conn);
     }
 
     /// Passes a stream event to the state machine. `upgrade` applies only to a request head.
@@ -438,14 +457,15 @@ impl Conn {
     fn on_response(&mut self, io: &mut Io, conn: ConnId, call: &mut Call, head: &ResponseHead) {
         if head.status == http::StatusCode::SWITCHING_PROTOCOLS {
             call.request.accept_upgrade(|event| self.send(io.now(), event, false));
-            io.mark(conn);
+            io.mark_dirty(conn);
         } else if !head.status.is_informational() {
             // Some services do not read the body of a request that they reject, and then parse it
             // as the next request. Reusing the connection for another client would allow request
             // smuggling.
-            let unread = self.keep.is_zero() && !head.status.is_success() && self.client.is_none();
+            let unread =
+                self.idle_timeout.is_zero() && !head.status.is_success() && self.client.is_none();
             if !unread {
-                self.keep = keep_alive(&head.fields, &io.limits);
+                self.idle_timeout = keep_alive(&head.fields, &io.limits);
             }
             call.request.decline_upgrade();
         }

@@ -9,9 +9,9 @@
 //! two. Calls in flight therefore stay on their connection, and new calls wait until the service
 //! sends data on that connection or on a new one.
 
-use super::route::{Next, Path, Route};
+use super::route::{DialStep, Route, ServiceConnState};
 use crate::agent::backends::{BackendKey, PerBackend};
-use crate::agent::calls::{CallId, Callers, Request};
+use crate::agent::calls::{CallContext, CallId, Request};
 use crate::agent::io::{Connection, Io, next_deadline};
 use crate::basics::id::{ConnId, ConnMap};
 use crate::basics::limits::Limits;
@@ -30,7 +30,7 @@ use crate::protocols::rpc::StreamEvent;
 #[derive(Debug)]
 pub(super) struct Http2 {
     conns: ConnMap<Box<Conn>>,
-    sharing: PerBackend<Sharing>,
+    pools: PerBackend<Http2Pool>,
     limits: Arc<Limits>,
     /// How long a service may ignore a liveness probe before its gRPC streams fail.
     unresponsive_timeout: Duration,
@@ -38,11 +38,11 @@ pub(super) struct Http2 {
 
 /// The HTTP/2 connections to a service, and the calls that are waiting for one.
 #[derive(Default, Debug)]
-struct Sharing {
+struct Http2Pool {
     /// The established connections, by the only client address that may use them, if any.
     conns: SortedMap<Peer, Vec<ConnId>>,
     /// The waiting call for which a new HTTP/2 connection is being dialed, if any.
-    dialer: Option<CallId>,
+    dialing_call: Option<CallId>,
     /// Calls that are waiting for a connection with an available stream.
     waiting: VecDeque<CallId>,
     /// The number of consecutive connections that closed without carrying any of the waiting calls.
@@ -74,24 +74,24 @@ struct Conn {
     /// Whether the connection has ever carried a call.
     used: bool,
     /// The deadline of the connect timeout or the idle timeout.
-    due: Option<Instant>,
+    deadline: Option<Instant>,
 }
 
 impl Http2 {
     pub(super) const fn new(limits: Arc<Limits>, unresponsive_timeout: Duration) -> Self {
-        Self { conns: ConnMap::new(), sharing: PerBackend::new(), limits, unresponsive_timeout }
+        Self { conns: ConnMap::new(), pools: PerBackend::new(), limits, unresponsive_timeout }
     }
 
     pub(super) fn add(&mut self, backend: BackendKey) {
-        self.sharing.insert(backend, Sharing::default());
+        self.pools.insert(backend, Http2Pool::default());
     }
 
     pub(super) fn remove(&mut self, io: &mut Io, backend: BackendKey) {
-        for conn in self.sharing.at(backend).conns.clone().into_values().flatten() {
+        for conn in self.pools.at(backend).conns.clone().into_values().flatten() {
             self.close(io, conn);
         }
-        let sharing = self.sharing.remove(backend);
-        debug_assert_eq!(sharing.dialer, None, "a dial ends with its call");
+        let sharing = self.pools.remove(backend);
+        debug_assert_eq!(sharing.dialing_call, None, "a dial ends with its call");
     }
 
     pub(super) fn connection(&self, conn: ConnId) -> Option<&dyn Connection> {
@@ -107,7 +107,7 @@ impl Http2 {
         if let Some(http) = self.conns.get_mut(conn).and_then(|shared| shared.http.as_mut()) {
             http.handle(io.now(), Input::Drain);
         }
-        io.mark(conn);
+        io.mark_dirty(conn);
     }
 
     /// Passes a stream event from the caller to a stream of a connection.
@@ -116,18 +116,18 @@ impl Http2 {
             return debug_assert!(false, "a call is detached when its connection closes");
         };
         shared.send(io.now(), stream, event);
-        io.mark(conn);
+        io.mark_dirty(conn);
     }
 
     /// Assigns a call to a connection, or queues it until one is available.
-    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, backend: BackendKey, id: CallId) {
+    pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, backend: BackendKey, id: CallId) {
         // Do not queue a call behind uploads that are waiting for connections of their own.
-        let overtakes = !self.sharing.at(backend).waiting.is_empty()
+        let overtakes = !self.pools.at(backend).waiting.is_empty()
             && cx
                 .calls
                 .get_mut(id)
                 .is_some_and(|call| self.free_stream(backend, &call.request).is_some());
-        let waiting = &mut self.sharing.at_mut(backend).waiting;
+        let waiting = &mut self.pools.at_mut(backend).waiting;
         if overtakes {
             waiting.push_front(id);
         } else {
@@ -143,7 +143,7 @@ impl Http2 {
         peer: Peer,
     ) -> impl Iterator<Item = (ConnId, &Machine)> {
         let machine = |conn: &ConnId| Some((*conn, self.conns.get(*conn)?.http.as_ref()?));
-        self.sharing.at(backend).conns.get(&peer).into_iter().flatten().filter_map(machine)
+        self.pools.at(backend).conns.get(&peer).into_iter().flatten().filter_map(machine)
     }
 
     /// Returns whether a new connection is used only after the service's HTTP/2 preface arrives.
@@ -168,7 +168,7 @@ impl Http2 {
     fn free_stream(&self, backend: BackendKey, request: &Request) -> Option<(ConnId, StreamId)> {
         let needs_preface = self.needs_preface(backend, request.peer());
         let upload = request.head().filter(|_| request.has_body());
-        let upload = upload.filter(|_| !self.sharing.at(backend).dial_failed);
+        let upload = upload.filter(|_| !self.pools.at(backend).dial_failed);
         self.established(backend, request.peer()).find_map(|(conn, http)| {
             let stream = http.next_stream()?;
             let responds =
@@ -180,43 +180,43 @@ impl Http2 {
 
     /// Assigns waiting calls to connections with available streams, and dials a new connection if
     /// there are none.
-    fn serve_waiting(&mut self, cx: &mut Callers<'_>, backend: BackendKey) {
+    fn serve_waiting(&mut self, cx: &mut CallContext<'_>, backend: BackendKey) {
         // A call that waits for the preface on its client's connection must not delay other clients.
         let mut skipped = Vec::new();
-        while let Some(id) = self.sharing.at(backend).waiting.front().copied() {
+        while let Some(id) = self.pools.at(backend).waiting.front().copied() {
             let Some(call) = cx.calls.get_mut(id) else {
-                self.sharing.at_mut(backend).waiting.pop_front();
+                self.pools.at_mut(backend).waiting.pop_front();
                 continue;
             };
             let capacity = self.free_stream(backend, &call.request);
             let greeting = capacity.is_none() && self.awaits_preface(backend, call.request.peer());
-            let sharing = self.sharing.at_mut(backend);
+            let sharing = self.pools.at_mut(backend);
             if let Some((conn, stream)) = capacity
                 && let Some(shared) = self.conns.get_mut(conn)
             {
                 sharing.waiting.pop_front();
                 sharing.unused_closes = 0;
-                call.route.path = Path::Open { conn, stream };
+                call.route.path = ServiceConnState::Open { conn, stream };
                 shared.calls.insert(stream, id);
-                (shared.used, shared.due) = (true, None);
+                (shared.used, shared.deadline) = (true, None);
                 // Keep a copy for a retry, because the service can refuse the stream or shut down
                 // before processing it.
                 let keep = call.request.retries() < REFUSALS_MAX
                     && call.request.is_unseen_within(self.limits.replay_bytes);
                 call.request.start(keep, |event| shared.send(cx.io.now(), stream, event));
-                cx.io.mark(conn);
+                cx.io.mark_dirty(conn);
             } else if greeting && call.request.peer().is_some() {
                 skipped.extend(sharing.waiting.pop_front());
-            } else if sharing.dialer.is_none() && !greeting {
+            } else if sharing.dialing_call.is_none() && !greeting {
                 sharing.waiting.pop_front();
-                sharing.dialer = Some(id);
+                sharing.dialing_call = Some(id);
                 let next = if sharing.unused_closes < UNUSED_CLOSES_MAX {
                     call.route.resolve(cx.io, id, call.request.peer())
                 } else {
                     // Connections keep closing unused, so the service is probably down behind
                     // something that still accepts them, such as a port forwarder.
                     sharing.unused_closes = 0;
-                    Next::Fail(Fault::Reset)
+                    DialStep::Fail(Fault::Reset)
                 };
                 let route = call.route;
                 self.dial(cx, id, route, next);
@@ -225,7 +225,7 @@ impl Http2 {
             }
         }
         for id in skipped.into_iter().rev() {
-            self.sharing.at_mut(backend).waiting.push_front(id);
+            self.pools.at_mut(backend).waiting.push_front(id);
         }
     }
 
@@ -233,46 +233,58 @@ impl Http2 {
     /// preface. The service has seen none of them.
     fn fail_waiting(
         &mut self,
-        cx: &mut Callers<'_>,
+        cx: &mut CallContext<'_>,
         backend: BackendKey,
         peer: Peer,
         reason: Reason,
     ) {
-        for id in core::mem::take(&mut self.sharing.at_mut(backend).waiting) {
+        for id in core::mem::take(&mut self.pools.at_mut(backend).waiting) {
             if cx.calls.get_mut(id).is_none_or(|call| call.request.peer() != peer) {
-                self.sharing.at_mut(backend).waiting.push_back(id);
+                self.pools.at_mut(backend).waiting.push_back(id);
                 continue;
             }
             if reason == Reason::BadResponse {
                 cx.report_defect(id, Defect::for_response(Cause::NoHttp2));
             }
-            cx.unreachable(id, Fault::Reset);
+            cx.on_unreachable(id, Fault::Reset);
         }
     }
 
     /// Takes the next step toward a new connection, which is dialed for the call `id`.
-    pub(super) fn dial(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, next: Next) {
+    pub(super) fn dial(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        id: CallId,
+        route: Route,
+        next: DialStep,
+    ) {
         let backend = route.backend;
         match next {
-            Next::Wait => {}
-            Next::Dial(conn, to) => {
-                let due = Some(cx.io.dial_service(conn, route.service, to, route.transport));
+            DialStep::Wait => {}
+            DialStep::Dial(conn, to) => {
+                let deadline = Some(cx.io.dial_service(conn, route.service, to, route.transport));
                 let peer = route.is_in_process().then_some(to);
-                let shared =
-                    Conn { backend, peer, http: None, calls: SortedMap::new(), used: false, due };
+                let shared = Conn {
+                    backend,
+                    peer,
+                    http: None,
+                    calls: SortedMap::new(),
+                    used: false,
+                    deadline,
+                };
                 self.conns.insert(conn, Box::new(shared));
             }
-            Next::Fail(fault) => {
+            DialStep::Fail(fault) => {
                 // Fail only the calls for which no existing connection has a free stream. This
-                // cannot start another dial, because `dialer` still marks one as in progress.
-                let sharing = self.sharing.at_mut(backend);
+                // cannot start another dial, because `dialing_call` still marks one as in progress.
+                let sharing = self.pools.at_mut(backend);
                 sharing.waiting.push_front(id);
                 sharing.dial_failed = true;
                 self.serve_waiting(cx, backend);
-                let sharing = self.sharing.at_mut(backend);
-                (sharing.dialer, sharing.dial_failed) = (None, false);
+                let sharing = self.pools.at_mut(backend);
+                (sharing.dialing_call, sharing.dial_failed) = (None, false);
                 for id in core::mem::take(&mut sharing.waiting) {
-                    cx.unreachable(id, fault);
+                    cx.on_unreachable(id, fault);
                 }
             }
         }
@@ -280,51 +292,56 @@ impl Http2 {
 
     /// Handles a call that no longer needs an HTTP/2 connection. If a connection was being dialed
     /// for that call, the next waiting call takes over the dial.
-    pub(super) fn stop_dialing(&mut self, cx: &mut Callers<'_>, backend: BackendKey, id: CallId) {
-        if self.sharing.at_mut(backend).dialer.take_if(|dialer| *dialer == id).is_some() {
+    pub(super) fn stop_dialing(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        backend: BackendKey,
+        id: CallId,
+    ) {
+        if self.pools.at_mut(backend).dialing_call.take_if(|dialer| *dialer == id).is_some() {
             self.serve_waiting(cx, backend);
         }
     }
 
     /// Starts HTTP/2 on a newly established connection and assigns waiting calls to it.
-    pub(super) fn on_connected(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    pub(super) fn on_connected(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(shared) = self.conns.get_mut(conn) else { return };
         let scheme = if cx.io.is_plain(conn) { "http" } else { "https" };
         let http = Machine::new(cx.io.now(), Arc::clone(&self.limits)).with_scheme(scheme);
         shared.http = Some(http.with_unresponsive_timeout(self.unresponsive_timeout));
-        shared.due = None;
+        shared.deadline = None;
         let backend = shared.backend;
         cx.listeners.set_reachable(backend);
-        let sharing = self.sharing.at_mut(backend);
+        let sharing = self.pools.at_mut(backend);
         sharing.conns.entry(shared.peer).or_default().push(conn);
         // Any call can use the new connection, so the call that dialed it now waits for a stream
         // like the others.
-        if let Some(id) = sharing.dialer.take()
+        if let Some(id) = sharing.dialing_call.take()
             && let Some(call) = cx.calls.get_mut(id)
         {
             sharing.waiting.push_front(id);
             call.route.disconnect();
         }
-        cx.io.mark(conn);
+        cx.io.mark_dirty(conn);
         self.serve_waiting(cx, backend);
     }
 
     /// Handles a failed dial or an I/O error.
-    pub(super) fn on_lost(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+    pub(super) fn on_lost(&mut self, cx: &mut CallContext<'_>, conn: ConnId, fault: Fault) {
         cx.io.set_lost(conn, fault);
         match self.conns.get_mut(conn).filter(|shared| !shared.is_dialing()) {
             Some(shared) => {
                 shared.feed(cx.io.now(), Event::Lost(fault));
                 self.handle_actions(cx, conn);
             }
-            None => self.abandon(cx, conn, fault),
+            None => self.close_unused(cx, conn, fault),
         }
     }
 
     /// Closes a connection without calls. If it was still being dialed, tries the next address.
-    pub(super) fn abandon(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+    pub(super) fn close_unused(&mut self, cx: &mut CallContext<'_>, conn: ConnId, fault: Fault) {
         let dialing = self.conns.get(conn).filter(|shared| shared.is_dialing());
-        let dialer = dialing.and_then(|shared| self.sharing.at(shared.backend).dialer);
+        let dialer = dialing.and_then(|shared| self.pools.at(shared.backend).dialing_call);
         let backend = self.conns.get(conn).map(|shared| shared.backend);
         self.close(cx.io, conn);
         if let Some((id, call)) = dialer.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
@@ -336,12 +353,12 @@ impl Http2 {
         }
     }
 
-    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    pub(super) fn poll(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         self.handle_actions(cx, conn);
-        cx.io.settle(conn, self.conns.get(conn).map(|shared| &**shared));
+        cx.io.sync_interest(conn, self.conns.get(conn).map(|shared| &**shared));
     }
 
-    fn handle_actions(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    fn handle_actions(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(backend) = self.conns.get(conn).map(|shared| shared.backend) else { return };
         while let Some(shared) = self.conns.get_mut(conn)
             && let Some(http) = &mut shared.http
@@ -354,14 +371,14 @@ impl Http2 {
                     call(stream).map(|id| cx.response(id, head, end));
                 }
                 Some(client::Action::Data { stream, bytes, end }) => {
-                    call(stream).map(|id| cx.data(id, bytes, end));
+                    call(stream).map(|id| cx.forward_data(id, bytes, end));
                 }
                 Some(client::Action::Trailers(stream, fields)) => {
-                    call(stream).map(|id| cx.trailers(id, fields));
+                    call(stream).map(|id| cx.forward_trailers(id, fields));
                 }
                 Some(client::Action::Taken(stream, count)) => {
                     if let Some(id) = call(stream) {
-                        cx.taken(id, count);
+                        cx.return_credit(id, count);
                     }
                 }
                 Some(client::Action::Finished(stream)) => {
@@ -370,7 +387,11 @@ impl Http2 {
                 Some(client::Action::Failed {
                     stream, reason: Reason::HeartbeatTimeout, ..
                 }) => {
-                    shared.calls.remove(&stream).into_iter().for_each(|id| cx.unresponsive(id));
+                    shared
+                        .calls
+                        .remove(&stream)
+                        .into_iter()
+                        .for_each(|id| cx.fail_unresponsive(id));
                 }
                 Some(client::Action::Failed { stream, reason, started }) => {
                     let Some(id) = shared.calls.remove(&stream) else { continue };
@@ -396,7 +417,7 @@ impl Http2 {
                     // Do not count a timeout as a connection that closed unused: the service may
                     // just be slow to send its HTTP/2 preface.
                     let is_late = matches!(reason, Reason::UpstreamTimeout | Reason::IdleTimeout);
-                    let sharing = self.sharing.at_mut(backend);
+                    let sharing = self.pools.at_mut(backend);
                     if shared.peer.is_some() && !is_late && !http.has_received_preface() {
                         let peer = shared.peer;
                         self.fail_waiting(cx, backend, peer, reason);
@@ -408,13 +429,13 @@ impl Http2 {
                 None => {
                     // Reusing an idle HTTP/2 connection is safe: if the service closes it, `GOAWAY`
                     // identifies the requests that can be retried.
-                    if shared.due.is_none() && http.is_idle() {
+                    if shared.deadline.is_none() && http.is_idle() {
                         // An in-process service has a connection for every client address, and a
                         // new one costs little. Before the preface, calls may be waiting for it.
                         let Limits { pool_timeout, idle_timeout, .. } = *self.limits;
                         let is_cheap = shared.peer.is_some() && http.has_received_preface();
                         let keep = if is_cheap { pool_timeout } else { idle_timeout };
-                        shared.due = Some(cx.io.now() + keep);
+                        shared.deadline = Some(cx.io.now() + keep);
                     }
                     break;
                 }
@@ -427,7 +448,7 @@ impl Http2 {
         let Some(shared) = self.conns.remove(conn) else { return };
         let idle = shared.http.as_ref().is_some_and(|http| http.is_idle() && !http.is_draining());
         io.close(conn, idle, shared.was_truncated());
-        let all = &mut self.sharing.at_mut(shared.backend).conns;
+        let all = &mut self.pools.at_mut(shared.backend).conns;
         if let Some(conns) = all.get_mut(&shared.peer) {
             conns.retain(|other| *other != conn);
             if conns.is_empty() {

@@ -13,11 +13,11 @@ macro_rules! impl_connection {
 
             fn tick(&mut self, now: Instant) -> bool {
                 self.$field.iter_mut().for_each(|machine| machine.tick(now));
-                self.due.is_some_and(|due| due <= now)
+                self.deadline.is_some_and(|due| due <= now)
             }
 
             fn deadline(&self) -> Option<Instant> {
-                next_deadline(self.due, self.$field.as_ref().and_then(<$machine>::deadline))
+                next_deadline(self.deadline, self.$field.as_ref().and_then(<$machine>::deadline))
             }
 
             fn outbox(&self) -> Option<&crate::Outbox> {
@@ -42,7 +42,7 @@ macro_rules! impl_connection {
 mod backlog;
 mod http1;
 mod http2;
-mod persistence;
+mod keep_alive_stats;
 mod pool;
 mod resumable;
 mod route;
@@ -51,11 +51,11 @@ mod tcp;
 pub(super) use route::Route;
 
 use super::backends::BackendKey;
-use super::calls::{CallId, Callers};
+use super::calls::{CallContext, CallId};
 use super::capture::Direction;
-use super::io::{Change, Connection, Io};
+use super::dns_cache::{NameId, Resolved, Waiter};
+use super::io::{Connection, ConnectionEvent, Io};
 use super::listeners::ListenerKey;
-use super::names::{NameId, Resolved, Waiter};
 use super::options::Options;
 use crate::basics::id::ConnId;
 use crate::basics::limits::Limits;
@@ -65,7 +65,7 @@ use crate::interface::host::Fault;
 use crate::protocols::rpc::{Reset, StreamEvent};
 use http1::Http1;
 use http2::Http2;
-use route::Path;
+use route::ServiceConnState;
 use tcp::Tcp;
 
 /// The connections to all services, by protocol. A call keeps its protocol across retries.
@@ -133,31 +133,40 @@ impl Services {
 
     /// Starts the drain of one listener, or of all listeners: announces that connections cannot be
     /// resumed anymore, and ends the UDP flows, which would never finish.
-    pub(super) fn drain(&mut self, cx: &mut Callers<'_>, listener: Option<ListenerKey>) {
-        self.tcp.pin_resumable(cx.io, listener);
+    pub(super) fn drain(&mut self, cx: &mut CallContext<'_>, listener: Option<ListenerKey>) {
+        self.tcp.disable_resumption(cx.io, listener);
         for flow in cx.calls.flows(listener) {
             self.abort(cx, flow, Reason::Draining);
         }
     }
 
     /// Resets the resumable connections of one listener, or of all listeners.
-    pub(super) fn end_resumable(&mut self, cx: &mut Callers<'_>, listener: Option<ListenerKey>) {
-        self.tcp.end_resumable(cx, listener);
+    pub(super) fn reset_resumable(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        listener: Option<ListenerKey>,
+    ) {
+        self.tcp.reset_resumable(cx, listener);
     }
 
-    pub(super) fn on_change(&mut self, cx: &mut Callers<'_>, conn: ConnId, change: Change) {
+    pub(super) fn on_change(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        conn: ConnId,
+        change: ConnectionEvent,
+    ) {
         if self.is_tcp(conn) {
             return self.tcp.on_change(cx, conn, change);
         }
         match (change, self.http2.connection(conn).is_some()) {
-            (Change::Connected, false) => self.http1.on_connected(cx, conn),
-            (Change::Connected, true) => self.http2.on_connected(cx, conn),
-            (Change::Lost(fault), false) => self.http1.on_lost(cx, conn, fault),
-            (Change::Lost(fault), true) => self.http2.on_lost(cx, conn, fault),
-            (Change::Expiring, false) => self.http1.retire(cx.io, conn),
-            (Change::Expiring, true) => self.http2.retire(cx.io, conn),
-            (Change::Timeout, false) => self.http1.on_timeout(cx, conn),
-            (Change::Timeout, true) => self.http2.abandon(cx, conn, Fault::TimedOut),
+            (ConnectionEvent::Connected, false) => self.http1.on_connected(cx, conn),
+            (ConnectionEvent::Connected, true) => self.http2.on_connected(cx, conn),
+            (ConnectionEvent::Lost(fault), false) => self.http1.on_lost(cx, conn, fault),
+            (ConnectionEvent::Lost(fault), true) => self.http2.on_lost(cx, conn, fault),
+            (ConnectionEvent::Expiring, false) => self.http1.retire(cx.io, conn),
+            (ConnectionEvent::Expiring, true) => self.http2.retire(cx.io, conn),
+            (ConnectionEvent::Timeout, false) => self.http1.on_timeout(cx, conn),
+            (ConnectionEvent::Timeout, true) => self.http2.close_unused(cx, conn, Fault::TimedOut),
         }
     }
 
@@ -179,7 +188,7 @@ impl Services {
     }
 
     /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
-    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    pub(super) fn poll(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         if self.http2.connection(conn).is_some() {
             self.http2.poll(cx, conn);
         } else if self.is_tcp(conn) {
@@ -190,12 +199,12 @@ impl Services {
     }
 
     /// Assigns a new call to an existing connection, or opens a new one.
-    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
+    pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         let Some(route) = cx.calls.get_mut(id).map(|call| call.route) else {
             return debug_assert!(false, "a new call is in flight");
         };
         // A call on a pooled connection needs no addresses, but the agent must notice a change.
-        cx.io.touch(route.service);
+        cx.io.touch_name(route.service);
         if route.http2 {
             self.http2.connect(cx, route.backend, id);
         } else if route.tcp {
@@ -206,7 +215,7 @@ impl Services {
     }
 
     /// Continues a call with the result of its service's DNS lookup.
-    pub(super) fn on_resolved(&mut self, cx: &mut Callers<'_>, id: CallId, result: Resolved) {
+    pub(super) fn on_resolved(&mut self, cx: &mut CallContext<'_>, id: CallId, result: Resolved) {
         let Some(call) = cx.calls.get_mut(id) else { return };
         let (next, route) = (call.route.on_resolved(cx.io, id, result), call.route);
         if route.http2 {
@@ -219,7 +228,7 @@ impl Services {
     }
 
     /// Handles a stream event that the server sent for a call, which may have finished.
-    pub(super) fn forward(&mut self, cx: &mut Callers<'_>, id: CallId, mut event: StreamEvent) {
+    pub(super) fn forward(&mut self, cx: &mut CallContext<'_>, id: CallId, mut event: StreamEvent) {
         let Some(call) = cx.calls.get_mut(id) else { return };
         let route = call.route;
         let passes = match &mut event {
@@ -229,7 +238,7 @@ impl Services {
                 if let Some(rules) = &cx.listeners.backend(route.backend).headers {
                     rules.strip_request(fields);
                 }
-                let passes = call.request.trailers(fields);
+                let passes = call.request.on_trailers(fields);
                 if passes {
                     cx.calls.capture_trailers(cx.io, id, Direction::Request, fields);
                 }
@@ -254,7 +263,7 @@ impl Services {
         };
         if passes {
             self.send(cx.io, route, event);
-            if cx.calls.get_mut(id).is_some_and(|call| call.is_over()) {
+            if cx.calls.get_mut(id).is_some_and(|call| call.is_finished()) {
                 cx.finish(id, None);
                 route.conn().into_iter().for_each(|conn| self.release(conn));
             }
@@ -262,7 +271,7 @@ impl Services {
     }
 
     /// Resets a call at both the server and the service.
-    pub(super) fn abort(&mut self, cx: &mut Callers<'_>, id: CallId, reason: Reason) {
+    pub(super) fn abort(&mut self, cx: &mut CallContext<'_>, id: CallId, reason: Reason) {
         let reset = Reset { reason, started: true };
         cx.send(id, StreamEvent::Reset(reset));
         self.forward(cx, id, StreamEvent::Reset(reset));
@@ -271,7 +280,7 @@ impl Services {
     /// Handles a request body chunk. Returns `true` if `bytes` must be passed to the service now.
     fn receive(
         &mut self,
-        cx: &mut Callers<'_>,
+        cx: &mut CallContext<'_>,
         id: CallId,
         bytes: &mut BytesMut,
         end: bool,
@@ -282,16 +291,18 @@ impl Services {
             self.send(cx.io, call.route, body);
         }
         let sent = conn.map(|conn| self.http1.has_sent(conn));
-        call.request.data(bytes, end, sent, cx.io.limits.replay_bytes)
+        call.request.on_data(bytes, end, sent, cx.io.limits.replay_bytes)
     }
 
     /// Passes a stream event to the service, if the call has an open connection.
     fn send(&mut self, io: &mut Io, route: Route, event: StreamEvent) {
         match route.path {
-            Path::Open { conn, stream } if route.http2 => self.http2.send(io, conn, stream, event),
-            Path::Open { conn, .. } if route.tcp => self.tcp.send(io, conn, event),
-            Path::Open { conn, .. } => self.http1.send(io, conn, event),
-            Path::Resolving { .. } | Path::Dialing { .. } => {}
+            ServiceConnState::Open { conn, stream } if route.http2 => {
+                self.http2.send(io, conn, stream, event)
+            }
+            ServiceConnState::Open { conn, .. } if route.tcp => self.tcp.send(io, conn, event),
+            ServiceConnState::Open { conn, .. } => self.http1.send(io, conn, event),
+            ServiceConnState::Resolving { .. } | ServiceConnState::Dialing { .. } => {}
         }
     }
 
@@ -302,17 +313,19 @@ impl Services {
     }
 
     /// Stops the lookup, dial or exchange of a call that the server has reset.
-    fn detach(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, reason: Reason) {
+    fn detach(&mut self, cx: &mut CallContext<'_>, id: CallId, route: Route, reason: Reason) {
         match route.path {
-            Path::Resolving { .. } => cx.io.names.leave(route.service, Waiter::Call(id)),
-            Path::Dialing { conn, index, .. } => {
+            ServiceConnState::Resolving { .. } => {
+                cx.io.dns_cache.remove_waiter(route.service, Waiter::Call(id))
+            }
+            ServiceConnState::Dialing { conn, index, .. } => {
                 // If all clients give up before the connect timeout, no dial ever times out.
                 if cx.io.is_dial_slow(conn) {
-                    cx.io.names.skip(route.service, index);
+                    cx.io.dns_cache.skip_address(route.service, index);
                 }
                 self.close(cx.io, conn);
             }
-            Path::Open { conn, .. } => {
+            ServiceConnState::Open { conn, .. } => {
                 self.send(cx.io, route, StreamEvent::Reset(Reset { reason, started: true }));
                 self.release(conn);
             }

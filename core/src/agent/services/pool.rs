@@ -6,7 +6,7 @@
 //! a connection to the host of its first request.
 
 use super::backlog::Backlog;
-use super::persistence::{Persistence, SLOW_CLOSE};
+use super::keep_alive_stats::{KeepAliveStats, SLOW_CLOSE};
 use crate::agent::backends::BackendKey;
 use crate::agent::calls::Request;
 use crate::basics::id::ConnId;
@@ -52,15 +52,18 @@ impl Pool {
         now: Instant,
         backend: BackendKey,
         request: &Request,
-        seen: &mut Persistence,
+        seen: &mut KeepAliveStats,
     ) -> Option<ConnId> {
         let mut own = self.idle.iter().enumerate().filter(|(_, idle)| idle.backend == backend);
-        let fits = |idle: &Idle| idle.client == request.client() && idle.peer == request.peer();
+        let fits = |idle: &Idle| {
+            idle.client == request.client_connection_id() && idle.peer == request.peer()
+        };
         let (index, &Idle { conn, since, .. }) = own.clone().rfind(|(_, idle)| fits(idle))?;
-        seen.survived(now.since(own.next()?.1.since));
+        seen.record_idle_survival(now.since(own.next()?.1.since));
         // An in-process service never loses a request by closing an idle connection.
-        let once =
-            !request.is_idempotent() && request.client().is_none() && request.peer().is_none();
+        let once = !request.is_idempotent()
+            && request.client_connection_id().is_none()
+            && request.peer().is_none();
         if once && !seen.is_safe_to_reuse(now, now.since(since)) {
             return None;
         }
@@ -72,7 +75,7 @@ impl Pool {
     /// when to close it. Prefers the oldest connection that is not reserved for a client by
     /// connection-bound authentication.
     pub(super) fn eviction_candidate(&self, now: Instant) -> Option<(Idle, Instant)> {
-        let due = self.backlog.due(now)?;
+        let due = self.backlog.eviction_deadline(now)?;
         let free = self.idle.iter().find(|idle| idle.client.is_none()).map(|idle| (*idle, due));
         // Delay evicting a connection that is reserved for one client, because the client may be
         // partway through connection-bound authentication.

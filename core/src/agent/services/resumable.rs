@@ -1,6 +1,6 @@
 //! The agent's end of a resumable TCP connection (`spec/resumption.md`).
 
-use crate::agent::calls::{CallId, Callers};
+use crate::agent::calls::{CallContext, CallId};
 use crate::agent::listeners::ListenerKey;
 use crate::basics::reason::Reason;
 use crate::basics::time::Instant;
@@ -25,7 +25,7 @@ pub(super) struct Session {
     /// The number of the latest accepted attempt to resume.
     attempt: u64,
     /// The number of bytes from the current call for which no credit has been returned yet.
-    received: usize,
+    uncredited_bytes: usize,
     /// Whether the forwarder has ended its side of the call.
     has_call_ended: bool,
     /// Whether the connection was last reported as suspended.
@@ -46,7 +46,7 @@ impl Session {
             listener,
             client,
             attempt: 0,
-            received: 0,
+            uncredited_bytes: 0,
             has_call_ended: false,
             is_suspended: false,
         }
@@ -56,14 +56,14 @@ impl Session {
     pub(super) fn resume(&mut self, now: Instant, attempt: u64) -> bool {
         let is_latest = attempt > self.attempt;
         if is_latest {
-            (self.attempt, self.received) = (attempt, 0);
+            (self.attempt, self.uncredited_bytes) = (attempt, 0);
             self.machine.attach(now);
         }
         is_latest
     }
 
     /// Responds to the call that carries the connection from now on.
-    pub(super) fn accept(&mut self, cx: &mut Callers<'_>, id: CallId) {
+    pub(super) fn accept(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         if cx.is_stopping(id) {
             self.machine.pin();
         }
@@ -79,7 +79,7 @@ impl Session {
     pub(super) fn on_call_event(&mut self, now: Instant, event: StreamEvent) {
         match event {
             StreamEvent::Data { bytes, end } => {
-                self.received += bytes.len();
+                self.uncredited_bytes += bytes.len();
                 self.has_call_ended = end;
                 self.machine.receive(now, bytes, end);
             }
@@ -95,7 +95,7 @@ impl Session {
 
     pub(super) fn on_socket_event(
         &mut self,
-        cx: &mut Callers<'_>,
+        cx: &mut CallContext<'_>,
         call: Option<CallId>,
         action: tcp::Action,
     ) {
@@ -116,14 +116,14 @@ impl Session {
     /// Performs the pending actions. Returns `true` if the connection and its call have ended.
     pub(super) fn run(
         &mut self,
-        cx: &mut Callers<'_>,
+        cx: &mut CallContext<'_>,
         call: Option<CallId>,
         stream: &mut Stream,
     ) -> bool {
         let now = cx.io.now();
         while let Some(action) = self.machine.poll(now) {
             match (action, call) {
-                (Action::Transmit(bytes), Some(id)) => _ = cx.data(id, bytes, false),
+                (Action::Transmit(bytes), Some(id)) => _ = cx.forward_data(id, bytes, false),
                 (Action::Transmit(_), None) => debug_assert!(false, "only a call has credit"),
                 (Action::Deliver { bytes, end }, _) => {
                     cx.calls.count_payload(call, bytes.len(), 0);
@@ -137,7 +137,7 @@ impl Session {
             }
         }
         if let Some(id) = call {
-            cx.taken(id, core::mem::take(&mut self.received));
+            cx.return_credit(id, core::mem::take(&mut self.uncredited_bytes));
         }
         let is_suspended = self.machine.is_suspended();
         match (core::mem::replace(&mut self.is_suspended, is_suspended), is_suspended) {
@@ -150,7 +150,7 @@ impl Session {
 
     fn end(
         &self,
-        cx: &mut Callers<'_>,
+        cx: &mut CallContext<'_>,
         call: Option<CallId>,
         stream: &mut Stream,
         end: CloseReason,
@@ -163,8 +163,10 @@ impl Session {
         }
         let Some(id) = call else { return };
         match end {
-            CloseReason::Complete if self.has_call_ended => _ = cx.data(id, BytesMut::new(), true),
-            CloseReason::Reset(Reason::ServiceReset) => cx.service_reset(id),
+            CloseReason::Complete if self.has_call_ended => {
+                _ = cx.forward_data(id, BytesMut::new(), true)
+            }
+            CloseReason::Reset(Reason::ServiceReset) => cx.on_service_reset(id),
             CloseReason::Reset(reason) if resume::is_final(reason) => cx.reset(id, reason, true),
             CloseReason::Complete | CloseReason::Reset(_) | CloseReason::Expired => {
                 cx.reset(id, ResumeReason::Gone.to_wire(), true);
@@ -172,7 +174,7 @@ impl Session {
         }
     }
 
-    fn report(&self, cx: &mut Callers<'_>, change: ConnectionChange) {
+    fn report(&self, cx: &mut CallContext<'_>, change: ConnectionChange) {
         let endpoint = cx.listeners.get(self.listener).endpoint.clone();
         cx.io.events.push(Event::ConnectionChanged { endpoint, client: self.client, change });
     }

@@ -2,10 +2,10 @@
 
 use crate::agent::backends::{Backend, BackendKey};
 use crate::agent::calls::CallId;
+use crate::agent::dns_cache::{NameId, Resolved, Waiter};
 use crate::agent::in_process::InProcess;
 use crate::agent::io::Io;
 use crate::agent::listeners::{Listener, ListenerKey};
-use crate::agent::names::{NameId, Resolved, Waiter};
 use crate::basics::id::ConnId;
 use crate::interface::host::{Fault, Transport};
 use crate::protocols::http2;
@@ -22,12 +22,12 @@ pub(crate) struct Route {
     pub(crate) udp: bool,
     pub(super) service: NameId,
     pub(super) transport: Transport,
-    pub(super) path: Path,
+    pub(super) path: ServiceConnState,
 }
 
 /// The state of a call's connection to its service.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Path {
+pub(super) enum ServiceConnState {
     /// The call is waiting for a DNS lookup or for an HTTP/2 connection. If the lookup was started
     /// because all cached addresses failed, `stale` holds the last connection error.
     Resolving { stale: Option<Fault> },
@@ -40,7 +40,7 @@ pub(super) enum Path {
 
 /// The next step toward a new connection for a call.
 #[derive(Clone, Copy)]
-pub(super) enum Next {
+pub(super) enum DialStep {
     /// Wait for a DNS lookup.
     Wait,
     /// Dial this address, with this connection ID.
@@ -53,7 +53,7 @@ impl Route {
     /// Creates the route of a new call. `http2` is the transport if the call uses HTTP/2.
     pub(crate) fn new(listener: &Listener, backend: &Backend, http2: Option<Transport>) -> Self {
         let transport = backend.in_process.or(http2).unwrap_or(backend.transport);
-        let path = Path::Resolving { stale: None };
+        let path = ServiceConnState::Resolving { stale: None };
         let (http2, tcp) = (http2.is_some(), listener.tcp.is_some());
         let (Backend { key, service, .. }, udp) = (backend, listener.tcp.is_some_and(|it| it.udp));
         let (key, service) = (*key, *service);
@@ -62,7 +62,7 @@ impl Route {
 
     /// Returns the call's connection, if it is open.
     pub(super) const fn conn(&self) -> Option<ConnId> {
-        if let Path::Open { conn, .. } = self.path { Some(conn) } else { None }
+        if let ServiceConnState::Open { conn, .. } = self.path { Some(conn) } else { None }
     }
 
     pub(super) fn is_in_process(&self) -> bool {
@@ -71,50 +71,55 @@ impl Route {
 
     /// Records that the call needs a connection again.
     pub(crate) const fn disconnect(&mut self) {
-        self.path = Path::Resolving { stale: None };
+        self.path = ServiceConnState::Resolving { stale: None };
     }
 
     /// Resolves the service's name, and starts with its first address if the addresses are cached.
     /// An in-process service is dialed with the client's address, `peer`, instead.
-    pub(super) fn resolve(&mut self, io: &mut Io, id: CallId, peer: Option<SocketAddr>) -> Next {
+    pub(super) fn resolve(
+        &mut self,
+        io: &mut Io,
+        id: CallId,
+        peer: Option<SocketAddr>,
+    ) -> DialStep {
         if let Some(peer) = peer {
-            let conn = io.issue();
-            self.path = Path::Dialing { conn, index: 0, tried: 0, cached: false };
-            return Next::Dial(conn, peer);
+            let conn = io.allocate_id();
+            self.path = ServiceConnState::Dialing { conn, index: 0, tried: 0, cached: false };
+            return DialStep::Dial(conn, peer);
         }
         let cached = io.resolve(self.service, Waiter::Call(id));
-        if cached { self.try_first(io, id, true) } else { Next::Wait }
+        if cached { self.try_first(io, id, true) } else { DialStep::Wait }
     }
 
     /// Continues with the result of the service's DNS lookup.
-    pub(super) fn on_resolved(&mut self, io: &mut Io, id: CallId, result: Resolved) -> Next {
-        let Path::Resolving { stale } = self.path else {
+    pub(super) fn on_resolved(&mut self, io: &mut Io, id: CallId, result: Resolved) -> DialStep {
+        let ServiceConnState::Resolving { stale } = self.path else {
             debug_assert!(false, "a call that waits for DNS has no connection");
-            return Next::Wait;
+            return DialStep::Wait;
         };
         match (result, stale) {
-            (Err(fault), _) | (Ok(false), Some(fault)) => Next::Fail(fault),
+            (Err(fault), _) | (Ok(false), Some(fault)) => DialStep::Fail(fault),
             (Ok(_), _) => self.try_first(io, id, false),
         }
     }
 
     /// Continues with the next address after a failed dial.
-    pub(super) fn on_dial_failed(&mut self, io: &mut Io, id: CallId, fault: Fault) -> Next {
-        let Path::Dialing { index, tried, cached, .. } = self.path else {
+    pub(super) fn on_dial_failed(&mut self, io: &mut Io, id: CallId, fault: Fault) -> DialStep {
+        let ServiceConnState::Dialing { index, tried, cached, .. } = self.path else {
             debug_assert!(false, "a connection is dialed only for a call that is dialing");
-            return Next::Wait;
+            return DialStep::Wait;
         };
         if self.is_in_process() {
             self.disconnect();
-            return Next::Fail(fault);
+            return DialStep::Fail(fault);
         }
-        io.names.record_failure(self.service, index, fault);
+        io.dns_cache.record_failure(self.service, index, fault);
         self.try_address(io, id, (index + 1, tried + 1), cached, fault)
     }
 
-    fn try_first(&mut self, io: &mut Io, id: CallId, cached: bool) -> Next {
-        let first = io.names.first(self.service)
-            + if self.udp { io.names.first_ipv4(self.service) } else { 0 };
+    fn try_first(&mut self, io: &mut Io, id: CallId, cached: bool) -> DialStep {
+        let first = io.dns_cache.first_address_index(self.service)
+            + if self.udp { io.dns_cache.first_ipv4(self.service) } else { 0 };
         self.try_address(io, id, (first, 0), cached, Fault::NoSuchHost)
     }
 
@@ -127,21 +132,21 @@ impl Route {
         (index, tried): (usize, usize),
         cached: bool,
         fault: Fault,
-    ) -> Next {
-        if let Some(to) = io.names.address(self.service, index - tried, tried) {
+    ) -> DialStep {
+        if let Some(to) = io.dns_cache.address(self.service, index - tried, tried) {
             if io.is_inspector(to) {
                 return self.try_address(io, id, (index + 1, tried + 1), cached, Fault::Refused);
             }
-            let conn = io.issue();
-            self.path = Path::Dialing { conn, index, tried, cached };
-            return Next::Dial(conn, to);
+            let conn = io.allocate_id();
+            self.path = ServiceConnState::Dialing { conn, index, tried, cached };
+            return DialStep::Dial(conn, to);
         }
-        io.names.invalidate(self.service);
-        self.path = Path::Resolving { stale: Some(fault) };
+        io.dns_cache.invalidate(self.service);
+        self.path = ServiceConnState::Resolving { stale: Some(fault) };
         if cached && !io.resolve(self.service, Waiter::Call(id)) {
-            Next::Wait
+            DialStep::Wait
         } else {
-            Next::Fail(fault)
+            DialStep::Fail(fault)
         }
     }
 }

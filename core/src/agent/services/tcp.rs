@@ -2,9 +2,9 @@
 //! The driver makes the socket of a UDP flow look like such a connection (`spec/udp.md`).
 
 use super::resumable::Session;
-use super::route::{Next, Path, Route};
-use crate::agent::calls::{CallId, Callers};
-use crate::agent::io::{Change, Connection, Io, next_deadline};
+use super::route::{DialStep, Route, ServiceConnState};
+use crate::agent::calls::{CallContext, CallId};
+use crate::agent::io::{Connection, ConnectionEvent, Io, next_deadline};
 use crate::agent::listeners::ListenerKey;
 use crate::agent::options::ProxyProtocol;
 use crate::basics::id::{ConnId, ConnMap};
@@ -28,7 +28,7 @@ pub(super) struct Tcp {
     /// The resumable connections, by the digests of their secrets.
     tickets: SortedMap<Digest, ConnId>,
     /// The connections whose forwarders have closed a working socket, with their addresses.
-    departed: SortedMap<ConnId, IpAddr>,
+    disconnected: SortedMap<ConnId, IpAddr>,
     budget: MemoryBudget,
     resume_timeout: Duration,
 }
@@ -41,7 +41,7 @@ struct Conn {
     stream: Option<Stream>,
     /// The deadline for connecting or, after the call, for the service to read more. With a
     /// session, it is the session's deadline.
-    due: Option<Instant>,
+    deadline: Option<Instant>,
     /// The state of a resumable connection, which can outlive both the call and the socket.
     session: Option<Box<Session>>,
     transport: TransportProtocol,
@@ -69,7 +69,7 @@ impl Tcp {
     }
 
     /// Starts connecting for a new call.
-    pub(super) fn connect(&mut self, cx: &mut Callers<'_>, id: CallId) {
+    pub(super) fn connect(&mut self, cx: &mut CallContext<'_>, id: CallId) {
         let is_stopping = cx.is_stopping(id);
         let Some(call) = cx.calls.get_mut(id) else { return };
         if call.route.udp && is_stopping {
@@ -81,8 +81,8 @@ impl Tcp {
             let listener = call.route.listener;
             return self.resume(cx, (id, listener), ticket, attempt);
         }
-        if let Some(head) = call.request.head().filter(|_| !self.departed.is_empty()) {
-            self.hurry_departed(cx.io, tcp::call::addresses(head).source.ip());
+        if let Some(head) = call.request.head().filter(|_| !self.disconnected.is_empty()) {
+            self.shorten_disconnected_timeouts(cx.io, tcp::call::addresses(head).source.ip());
         }
         let (next, route) = (call.route.resolve(cx.io, id, call.request.peer()), call.route);
         self.dial(cx, id, route, next);
@@ -90,13 +90,13 @@ impl Tcp {
 
     /// Shortens the wait for forwarders at an address that evidently reaches the agent. Otherwise a
     /// forwarder that keeps crashing would use up the service's connections.
-    fn hurry_departed(&mut self, io: &mut Io, client: IpAddr) {
-        let own = self.departed.iter().filter(|(_, address)| **address == client);
+    fn shorten_disconnected_timeouts(&mut self, io: &mut Io, client: IpAddr) {
+        let own = self.disconnected.iter().filter(|(_, address)| **address == client);
         for conn in own.map(|(conn, _)| *conn).collect::<Vec<_>>() {
-            self.departed.remove(&conn);
+            self.disconnected.remove(&conn);
             if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
                 session.machine.shorten_suspension(io.now());
-                io.mark(conn);
+                io.mark_dirty(conn);
             }
         }
     }
@@ -104,7 +104,7 @@ impl Tcp {
     /// Moves a connection to a new call, even if its previous call still seems to be open.
     fn resume(
         &mut self,
-        cx: &mut Callers<'_>,
+        cx: &mut CallContext<'_>,
         (id, listener): (CallId, ListenerKey),
         ticket: Ticket,
         attempt: u64,
@@ -124,8 +124,8 @@ impl Tcp {
         if !session.resume(cx.io.now(), attempt) {
             return cx.reset(id, ResumeReason::Moved.to_wire(), false);
         }
-        self.departed.remove(&conn);
-        cx.io.mark(conn);
+        self.disconnected.remove(&conn);
+        cx.io.mark_dirty(conn);
         if !cx.admit_tcp(id) {
             return session.machine.detach(cx.io.now(), Reason::Forbidden);
         }
@@ -135,7 +135,7 @@ impl Tcp {
             cx.finish(old, None);
         }
         if let Some(call) = cx.calls.get_mut(id) {
-            call.route.path = Path::Open { conn, stream: 0 };
+            call.route.path = ServiceConnState::Open { conn, stream: 0 };
         }
         session.accept(cx, id);
     }
@@ -150,17 +150,21 @@ impl Tcp {
     }
 
     /// Announces that those connections cannot be resumed anymore.
-    pub(super) fn pin_resumable(&mut self, io: &mut Io, listener: Option<ListenerKey>) {
+    pub(super) fn disable_resumption(&mut self, io: &mut Io, listener: Option<ListenerKey>) {
         for conn in self.resumable(listener).collect::<Vec<_>>() {
             if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
                 session.machine.pin();
-                io.mark(conn);
+                io.mark_dirty(conn);
             }
         }
     }
 
     /// Resets those connections.
-    pub(super) fn end_resumable(&mut self, cx: &mut Callers<'_>, listener: Option<ListenerKey>) {
+    pub(super) fn reset_resumable(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        listener: Option<ListenerKey>,
+    ) {
         for conn in self.resumable(listener).collect::<Vec<_>>() {
             if let Some(session) = self.conns.get_mut(conn).and_then(|it| it.session.as_mut()) {
                 session.machine.detach(cx.io.now(), ResumeReason::Gone.to_wire());
@@ -170,24 +174,36 @@ impl Tcp {
     }
 
     /// Takes the next step toward a connection for a call.
-    pub(super) fn dial(&mut self, cx: &mut Callers<'_>, id: CallId, route: Route, next: Next) {
+    pub(super) fn dial(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        id: CallId,
+        route: Route,
+        next: DialStep,
+    ) {
         match next {
-            Next::Wait => {}
-            Next::Fail(fault) => cx.unreachable(id, fault),
-            Next::Dial(conn, to) => {
-                let due = Some(cx.io.dial_service(conn, route.service, to, route.transport));
+            DialStep::Wait => {}
+            DialStep::Fail(fault) => cx.on_unreachable(id, fault),
+            DialStep::Dial(conn, to) => {
+                let deadline = Some(cx.io.dial_service(conn, route.service, to, route.transport));
                 let transport =
                     if route.udp { TransportProtocol::Udp } else { TransportProtocol::Tcp };
-                let local = Conn { call: Some(id), stream: None, due, session: None, transport };
+                let local =
+                    Conn { call: Some(id), stream: None, deadline, session: None, transport };
                 self.conns.insert(conn, Box::new(local));
             }
         }
     }
 
-    pub(super) fn on_change(&mut self, cx: &mut Callers<'_>, conn: ConnId, change: Change) {
+    pub(super) fn on_change(
+        &mut self,
+        cx: &mut CallContext<'_>,
+        conn: ConnId,
+        change: ConnectionEvent,
+    ) {
         let Some(local) = self.conns.get_mut(conn) else { return };
         match (change, &mut local.stream) {
-            (Change::Connected, _) => {
+            (ConnectionEvent::Connected, _) => {
                 // Suspended connections occupy no stream, so they need a limit of their own.
                 if local.transport == TransportProtocol::Tcp
                     && !self.resume_timeout.is_zero()
@@ -198,31 +214,31 @@ impl Tcp {
                 }
                 local.open(cx, conn);
             }
-            (Change::Lost(fault), None) => {
+            (ConnectionEvent::Lost(fault), None) => {
                 cx.io.set_lost(conn, fault);
                 self.on_dial_failed(cx, conn, fault);
             }
-            (Change::Lost(fault), Some(stream)) => {
+            (ConnectionEvent::Lost(fault), Some(stream)) => {
                 // Only an ICMP error shows that a UDP service is down, or has another address.
                 if let Some(route) = udp_route(cx, local.call) {
-                    cx.io.peer(conn).inspect(|to| cx.io.names.on_refused(route.service, *to));
+                    cx.io.peer(conn).inspect(|to| cx.io.dns_cache.on_refused(route.service, *to));
                     cx.listeners.set_unreachable(cx.io, route.backend, fault);
                 }
                 cx.io.set_lost(conn, fault);
                 stream.on_socket_event(cx.io.now(), Event::Lost(fault));
                 self.poll(cx, conn);
             }
-            (Change::Timeout, None) => self.on_dial_failed(cx, conn, Fault::TimedOut),
-            (Change::Timeout, Some(_)) => match &mut local.session {
+            (ConnectionEvent::Timeout, None) => self.on_dial_failed(cx, conn, Fault::TimedOut),
+            (ConnectionEvent::Timeout, Some(_)) => match &mut local.session {
                 Some(session) => session.machine.tick(cx.io.now()),
                 None => _ = self.close(cx.io, conn),
             },
-            (Change::Expiring, _) => {}
+            (ConnectionEvent::Expiring, _) => {}
         }
     }
 
     /// Handles a failed attempt to connect, by trying the next address.
-    fn on_dial_failed(&mut self, cx: &mut Callers<'_>, conn: ConnId, fault: Fault) {
+    fn on_dial_failed(&mut self, cx: &mut CallContext<'_>, conn: ConnId, fault: Fault) {
         let id = self.close(cx.io, conn);
         if let Some((id, call)) = id.and_then(|id| Some((id, cx.calls.get_mut(id)?))) {
             let (next, route) = (call.route.on_dial_failed(cx.io, id, fault), call.route);
@@ -238,14 +254,14 @@ impl Tcp {
                     && ResumeReason::Departed.matches(reset.reason)
                     && !session.machine.is_suspended()
                 {
-                    self.departed.insert(conn, session.client.ip());
+                    self.disconnected.insert(conn, session.client.ip());
                 }
                 session.on_call_event(io.now(), event);
             }
             Some(Conn { stream: Some(stream), .. }) => send(stream, io.now(), event),
             Some(_) | None => debug_assert!(false, "a call ends when its connection closes"),
         }
-        io.mark(conn);
+        io.mark_dirty(conn);
     }
 
     /// Records that the call on `conn` has finished.
@@ -256,15 +272,15 @@ impl Tcp {
     }
 
     /// Handles all pending actions of a connection, and then schedules its I/O and its timer.
-    pub(super) fn poll(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    pub(super) fn poll(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some(local) = self.conns.get_mut(conn) else { return };
-        while let Conn { session: Some(session), stream: Some(stream), call, due, .. } =
+        while let Conn { session: Some(session), stream: Some(stream), call, deadline, .. } =
             &mut **local
         {
             if session.run(cx, *call, stream) {
                 self.tickets.remove(&session.grant.ticket.secret.digest());
-                self.departed.remove(&conn);
-                (local.session, local.call, local.due) = (None, None, None);
+                self.disconnected.remove(&conn);
+                (local.session, local.call, local.deadline) = (None, None, None);
                 break;
             }
             match stream.poll() {
@@ -272,8 +288,8 @@ impl Tcp {
                 Some(tcp::Action::Closed) => cx.io.close_socket(conn, stream.was_truncated()),
                 Some(action) => session.on_socket_event(cx, *call, action),
                 None => {
-                    *due = session.machine.deadline();
-                    return cx.io.settle(conn, Some(&**local));
+                    *deadline = session.machine.deadline();
+                    return cx.io.sync_interest(conn, Some(&**local));
                 }
             }
         }
@@ -284,18 +300,18 @@ impl Tcp {
                     let call = self.close(cx.io, conn);
                     return debug_assert!(call.is_none(), "a connection outlives its call");
                 }
-                (tcp::Action::Written(_), None) => local.due = None,
+                (tcp::Action::Written(_), None) => local.deadline = None,
                 (tcp::Action::Data { .. } | tcp::Action::Reset(_), None) => {}
                 (tcp::Action::Data { bytes, end }, Some(id)) => {
                     if let Some(route) = udp_route(cx, Some(id)) {
                         cx.listeners.set_reachable(route.backend);
                     }
-                    local.call = (!cx.data(id, bytes, end)).then_some(id);
+                    local.call = (!cx.forward_data(id, bytes, end)).then_some(id);
                 }
-                (tcp::Action::Written(count), Some(id)) => cx.taken(id, count),
+                (tcp::Action::Written(count), Some(id)) => cx.return_credit(id, count),
                 (tcp::Action::Reset(_), Some(id)) => {
                     local.call = None;
-                    cx.service_reset(id);
+                    cx.on_service_reset(id);
                 }
             }
         }
@@ -305,9 +321,9 @@ impl Tcp {
         }
         // Without a call, no client can end the connection, so a stalled service needs a timeout.
         if local.call.is_none() {
-            local.due.get_or_insert(cx.io.now() + cx.io.limits.write_timeout);
+            local.deadline.get_or_insert(cx.io.now() + cx.io.limits.write_timeout);
         }
-        cx.io.settle(conn, Some(&**local));
+        cx.io.sync_interest(conn, Some(&**local));
     }
 
     /// Closes a connection immediately. Returns the call that was using it.
@@ -324,7 +340,7 @@ impl Conn {
     /// Creates a session if the caller has offered resumption. Returns the digest of its secret.
     fn make_resumable(
         &mut self,
-        cx: &mut Callers<'_>,
+        cx: &mut CallContext<'_>,
         timeout: Duration,
         budget: &MemoryBudget,
     ) -> Option<Digest> {
@@ -337,7 +353,7 @@ impl Conn {
     }
 
     /// Reports a newly established connection to the caller, and starts forwarding.
-    fn open(&mut self, cx: &mut Callers<'_>, conn: ConnId) {
+    fn open(&mut self, cx: &mut CallContext<'_>, conn: ConnId) {
         let Some((id, route)) = self.call.and_then(|id| Some((id, cx.calls.get_mut(id)?.route)))
         else {
             return debug_assert!(false, "a dial ends with its call");
@@ -347,7 +363,7 @@ impl Conn {
         }
         let version = cx.listeners.get(route.listener).tcp.and_then(|tcp| tcp.proxy_protocol);
         let Some(call) = cx.calls.get_mut(id) else { return };
-        call.route.path = Path::Open { conn, stream: 0 };
+        call.route.path = ServiceConnState::Open { conn, stream: 0 };
         let mut outbox = Outbox::new();
         if let Some((version, head)) = version.zip(call.request.head()) {
             let Addresses { source, destination } = tcp::call::addresses(head);
@@ -360,8 +376,8 @@ impl Conn {
         let stream =
             self.stream.insert(Stream::new(BytesMut::new(), outbox, Arc::clone(&cx.io.limits)));
         stream.open(now);
-        self.due = None;
-        cx.io.mark(conn);
+        self.deadline = None;
+        cx.io.mark_dirty(conn);
         if let Some(session) = &mut self.session {
             return session.accept(cx, id);
         }
@@ -372,7 +388,7 @@ impl Conn {
 }
 
 /// Returns the route of a call that is a UDP flow.
-fn udp_route(cx: &mut Callers<'_>, call: Option<CallId>) -> Option<Route> {
+fn udp_route(cx: &mut CallContext<'_>, call: Option<CallId>) -> Option<Route> {
     Some(cx.calls.get_mut(call?)?.route).filter(|route| route.udp)
 }
 

@@ -13,11 +13,11 @@ use crate::protocols::protection::{AccessReport, NODES_MAX, Protection, Restrict
 /// What the agent knows about who can reach one listener.
 #[derive(Default, Debug)]
 pub(super) struct AccessView {
-    own: Vec<Restriction>,
+    local_restrictions: Vec<Restriction>,
     public_paths: Vec<String>,
     tunnels: Vec<Tunnel>,
     /// The nodes of closed tunnels, which gossip may still list.
-    former: Vec<InstanceId>,
+    former_nodes: Vec<InstanceId>,
     reported: Option<ListenerAccess>,
     link: Option<Box<LinkReport>>,
     /// Whether a reload has replaced the listener, whose restrictions are then out of date.
@@ -51,13 +51,18 @@ impl AccessView {
         });
         let guarded = listener.rule.iter().filter(|rule| rule.authentication.is_required(false));
         let public_paths = guarded.flat_map(|rule| &rule.public_paths).map(PathPattern::to_text);
-        Self { own: own.collect(), public_paths: public_paths.collect(), link, ..Self::default() }
+        Self {
+            local_restrictions: own.collect(),
+            public_paths: public_paths.collect(),
+            link,
+            ..Self::default()
+        }
     }
 
     /// Adopts the restrictions of a listener that has been updated in place.
     pub(super) fn update(&mut self, listener: &Listener) {
-        let Self { own, public_paths, link, .. } = Self::new(listener);
-        (self.own, self.public_paths) = (own, public_paths);
+        let Self { local_restrictions, public_paths, link, .. } = Self::new(listener);
+        (self.local_restrictions, self.public_paths) = (local_restrictions, public_paths);
         if self.link.as_ref().map(|it| &it.link) != listener.link() {
             self.link = link;
         }
@@ -70,16 +75,16 @@ impl AccessView {
 
     pub(super) fn close(&mut self, conn: ConnId) {
         for node in self.tunnels.extract_if(.., |it| it.conn == conn).filter_map(|it| it.node) {
-            self.former.insert(0, node);
+            self.former_nodes.insert(0, node);
         }
-        self.former.truncate(NODES_MAX);
+        self.former_nodes.truncate(NODES_MAX);
     }
 
     pub(super) fn receive(&mut self, conn: ConnId, report: AccessReport) {
         let Some(tunnel) = self.tunnels.iter_mut().find(|it| it.conn == conn) else { return };
         tunnel.report = Some(report);
         let reports = self.tunnels.iter().filter_map(|it| it.report.as_ref());
-        self.former.retain(|node| reports.clone().any(|it| it.nodes.contains(node)));
+        self.former_nodes.retain(|node| reports.clone().any(|it| it.nodes.contains(node)));
     }
 
     /// Returns the listener's access if it is known and has changed. `online` lists the current
@@ -94,7 +99,7 @@ impl AccessView {
         }
         // A client can choose its node, so a restriction counts only if all nodes have it.
         let applies = |one: &Restriction| {
-            self.own.contains(one)
+            self.local_restrictions.contains(one)
                 || complete && reports.iter().all(|it| it.restrictions.contains(one))
         };
         let mut restrictions: Vec<_> = Restriction::ALL.into_iter().filter(applies).collect();
@@ -105,7 +110,7 @@ impl AccessView {
             restrictions = Vec::from([Restriction::Blocked]);
         }
         let is_own = |node: &InstanceId| {
-            self.former.contains(node) || self.tunnels.iter().any(|it| it.node == Some(*node))
+            self.former_nodes.contains(node) || self.tunnels.iter().any(|it| it.node == Some(*node))
         };
         let is_shared = |it: &&AccessReport| it.shared || is_alone && !it.nodes.iter().all(is_own);
         let shared = reports.iter().any(|it| it.standby || is_shared(it));
@@ -140,12 +145,12 @@ impl AccessView {
 
     /// Returns whether the listener can use only nodes that offer browser login.
     pub(super) fn needs_login(&self) -> bool {
-        self.own.contains(&Restriction::Login)
+        self.local_restrictions.contains(&Restriction::Login)
     }
 
     /// Returns the protection that the listener states in its handshakes.
     pub(super) fn protection(&self, password_wins: bool) -> Protection {
-        match (self.own.iter().any(|it| it.is_credential()), password_wins) {
+        match (self.local_restrictions.iter().any(|it| it.is_credential()), password_wins) {
             (true, true) => Protection::Exclusive,
             (true, false) => Protection::Password,
             (false, true) => Protection::Yield,

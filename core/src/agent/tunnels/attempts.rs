@@ -1,10 +1,10 @@
 //! A registration's attempts to connect: resolving, queueing, trying each address and backing off.
 
-use super::backoff::Served;
+use super::backoff::ListenerAvailability;
 use super::registration::{Registration, Stage};
-use super::{Slot, Tunnels};
+use super::{RegistrationId, Tunnels};
+use crate::agent::dns_cache::{Resolved, Waiter};
 use crate::agent::io::{Io, Timer};
-use crate::agent::names::{Resolved, Waiter};
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
 use crate::basics::time::Instant;
@@ -15,12 +15,12 @@ use crate::interface::log_event::{DisconnectReason, LogEvent};
 /// Why connecting to one server address failed, and the retry delay that the server requested.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Failure {
-    pub(super) why: DisconnectReason,
+    pub(super) reason: DisconnectReason,
     pub(super) retry_after: Duration,
     /// Whether the connection worked but reached a node to which the listener already has a tunnel.
     pub(super) wrong_node: bool,
-    /// The error to report instead of `why`, if the response came from a gateway.
-    pub(super) gateway: Option<Fault>,
+    /// The error to report instead of `reason`, if the response came from a gateway.
+    pub(super) gateway_error: Option<Fault>,
 }
 
 impl From<Fault> for Failure {
@@ -30,8 +30,8 @@ impl From<Fault> for Failure {
 }
 
 impl From<DisconnectReason> for Failure {
-    fn from(why: DisconnectReason) -> Self {
-        Self { why, retry_after: Duration::ZERO, wrong_node: false, gateway: None }
+    fn from(reason: DisconnectReason) -> Self {
+        Self { reason, retry_after: Duration::ZERO, wrong_node: false, gateway_error: None }
     }
 }
 
@@ -39,26 +39,30 @@ impl Tunnels {
     /// Handles a registration's timer. Depending on the stage, this starts a connection attempt
     /// after backoff, starts a parallel attempt next to a slow one, or checks whether an extra
     /// tunnel is still needed.
-    pub(crate) fn on_timer(&mut self, io: &mut Io, at: Slot) {
+    pub(crate) fn on_timer(&mut self, io: &mut Io, at: RegistrationId) {
         match self.get(at).stage {
-            Stage::Online { .. } if self.get(at).extra => self.review_extra(io, at),
-            Stage::Waiting(until) | Stage::Trying { slow_at: Some(until), .. }
+            Stage::Online { .. } if self.get(at).extra => self.reconcile_extra_tunnel(io, at),
+            Stage::BackingOff(until) | Stage::Connecting { slow_at: Some(until), .. }
                 if until > io.now() =>
             {
                 io.timers.schedule(Timer::Registration(at), Some(until));
             }
-            Stage::Trying { conn, tried, slow_at: Some(_), retry_after } => {
-                self.set_stage(io, at, Stage::Trying { conn, tried, slow_at: None, retry_after });
-                self.race(io, at, tried + 1);
+            Stage::Connecting { conn, tried, slow_at: Some(_), retry_after } => {
+                self.set_stage(
+                    io,
+                    at,
+                    Stage::Connecting { conn, tried, slow_at: None, retry_after },
+                );
+                self.on_slow_attempt(io, at, tried + 1);
             }
-            Stage::Waiting(_) if self.group(at).is_surplus(at) => {
+            Stage::BackingOff(_) if self.group(at).is_surplus(at) => {
                 self.set_stage(io, at, Stage::Inactive);
             }
-            Stage::Waiting(_) => self.attempt(io, at),
+            Stage::BackingOff(_) => self.start_attempt(io, at),
             Stage::Inactive
             | Stage::Resolving
             | Stage::Queued
-            | Stage::Trying { .. }
+            | Stage::Connecting { .. }
             | Stage::Online { .. }
             | Stage::Ended => {}
         }
@@ -67,21 +71,23 @@ impl Tunnels {
     /// Handles a slow connection attempt. If it is the listener's only attempt, starts a parallel
     /// one at the next server address (Happy Eyeballs, RFC 8305). `tried` is the number of
     /// addresses dialed so far.
-    fn race(&mut self, io: &mut Io, at: Slot, tried: usize) {
-        let &Registration { first, failures, races, .. } = self.get(at);
+    fn on_slow_attempt(&mut self, io: &mut Io, at: RegistrationId, tried: usize) {
+        let &Registration { first_address_index, failures, is_racing, .. } = self.get(at);
         // One address can be a load balancer with a frozen node. Retrying it doubles the load on a
         // server that is only slow, so that is reserved for a caller with a timeout.
         let is_urgent = self.group(at).is_embedded && !self.group(at).was_online;
-        if !races
+        if !is_racing
             && self.proxy.is_none()
-            && (is_urgent || io.names.address(self.server, first, tried).is_some())
+            && (is_urgent
+                || io.dns_cache.address(self.server, first_address_index, tried).is_some())
             && self.group(at).others(at).all(Registration::is_inactive)
             && let Some(&at) = self.group(at).select(|one| one.stage == Stage::Inactive).first()
         {
             let other = self.get_mut(at);
-            (other.first, other.failures) = (first.wrapping_add(tried), failures);
-            (other.extra, other.races) = (false, true);
-            self.attempt(io, at);
+            (other.first_address_index, other.failures) =
+                (first_address_index.wrapping_add(tried), failures);
+            (other.extra, other.is_racing) = (false, true);
+            self.start_attempt(io, at);
         }
     }
 
@@ -89,24 +95,24 @@ impl Tunnels {
     ///
     /// A tunnel moves to a random address that the listener does not use, so that a node's agents
     /// spread over all other nodes. It keeps its address family, which is known to work.
-    pub(super) fn choose_next_address(&mut self, io: &mut Io, at: Slot) {
+    pub(super) fn choose_next_address(&mut self, io: &mut Io, at: RegistrationId) {
         let (group, registration) = (self.group(at), self.get(at));
         let all: Vec<_> =
-            (0..usize::MAX).map_while(|nth| io.names.address(self.server, 0, nth)).collect();
+            (0..usize::MAX).map_while(|nth| io.dns_cache.address(self.server, 0, nth)).collect();
         let is_free = |to: &SocketAddr| {
             registration.is_online()
-                && registration.dialed.is_some_and(|left| left.is_ipv4() == to.is_ipv4())
-                && !group.all().any(|one| one.conn().is_some() && one.dialed == Some(*to))
+                && registration.last_dialed.is_some_and(|left| left.is_ipv4() == to.is_ipv4())
+                && !group.all().any(|one| one.conn().is_some() && one.last_dialed == Some(*to))
         };
         let free: Vec<_> = all.iter().enumerate().filter(|(_, to)| is_free(to)).collect();
         let pick = if free.len() > 1 { to_usize(io.rng.below(to_u64(free.len()))) } else { 0 };
-        let current = all.iter().position(|to| registration.dialed == Some(*to));
-        let next = current.unwrap_or(registration.first).wrapping_add(1);
-        self.get_mut(at).first = free.get(pick).map_or(next, |(index, _)| *index);
+        let current = all.iter().position(|to| registration.last_dialed == Some(*to));
+        let next = current.unwrap_or(registration.first_address_index).wrapping_add(1);
+        self.get_mut(at).first_address_index = free.get(pick).map_or(next, |(index, _)| *index);
     }
 
     /// Starts a connection attempt by resolving the server's name.
-    fn attempt(&mut self, io: &mut Io, at: Slot) {
+    fn start_attempt(&mut self, io: &mut Io, at: RegistrationId) {
         self.set_stage(io, at, Stage::Resolving);
         if io.resolve(self.server, Waiter::Registration(at)) {
             self.on_resolved(io, at, Ok(false));
@@ -114,16 +120,16 @@ impl Tunnels {
     }
 
     /// Queues a registration to dial once the server's DNS lookup has succeeded.
-    pub(crate) fn on_resolved(&mut self, io: &mut Io, at: Slot, result: Resolved) {
+    pub(crate) fn on_resolved(&mut self, io: &mut Io, at: RegistrationId, result: Resolved) {
         match result {
             _ if self.get(at).stage != Stage::Resolving => {}
             Ok(_) => {
                 self.set_stage(io, at, Stage::Queued);
-                self.dials.queue(at, self.groups.at(at.listener).is_online());
+                self.dial_queue.queue(at, self.groups.at(at.listener).is_online());
                 self.start_queued_dials(io);
             }
             Err(fault) => {
-                self.get_mut(at).dialed = None;
+                self.get_mut(at).last_dialed = None;
                 self.on_failure(io, at, fault.into());
             }
         }
@@ -132,12 +138,12 @@ impl Tunnels {
     /// Starts queued attempts, up to the concurrency limit.
     pub(crate) fn start_queued_dials(&mut self, io: &mut Io) {
         let now = io.now();
-        while let Some(at) = self.dials.next(now, io.limits.dials) {
+        while let Some(at) = self.dial_queue.next(now, io.limits.dials) {
             if self.group(at).is_surplus(at) {
                 self.set_stage(io, at, Stage::Inactive);
                 continue;
             }
-            let trial = self.dials.is_trial();
+            let trial = self.dial_queue.is_trial();
             let until = now + if trial { io.limits.dial_timeout } else { io.limits.slow_dial };
             io.timers.schedule(Timer::Registration(at), Some(until));
             self.dial_next(io, at, 0, Some(until), Fault::NoSuchHost.into());
@@ -149,20 +155,21 @@ impl Tunnels {
     fn dial_next(
         &mut self,
         io: &mut Io,
-        at: Slot,
+        at: RegistrationId,
         tried: usize,
         slow_at: Option<Instant>,
         failure: Failure,
     ) {
-        let Some(to) = io.names.address(self.server, self.get(at).first, tried) else {
-            io.names.invalidate(self.server);
+        let Some(to) = io.dns_cache.address(self.server, self.get(at).first_address_index, tried)
+        else {
+            io.dns_cache.invalidate(self.server);
             return self.on_failure(io, at, failure);
         };
         // Discard the cluster size that the previous node reported.
         let registration = self.get_mut(at);
-        (registration.dialed, registration.nodes) = (Some(to), 1);
+        (registration.last_dialed, registration.cluster_size) = (Some(to), 1);
         let (conn, retry_after) = (self.uplinks.dial(io, at, to), failure.retry_after);
-        self.set_stage(io, at, Stage::Trying { conn, tried, slow_at, retry_after });
+        self.set_stage(io, at, Stage::Connecting { conn, tried, slow_at, retry_after });
     }
 
     /// Postpones the timeout of an attempt while its address keeps accepting other slow attempts.
@@ -170,13 +177,13 @@ impl Tunnels {
     ///
     /// A new attempt would join the end of the same queue, behind the abandoned one. With enough
     /// listeners, every attempt would then time out (congestion collapse).
-    pub(crate) fn extend_attempt(&mut self, io: &mut Io, at: Slot, conn: ConnId) -> bool {
+    pub(crate) fn extend_attempt(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) -> bool {
         let registration = self.get(at);
         let is_trying = registration.conn() == Some(conn) && !registration.is_online();
-        let address = registration.dialed.filter(|_| is_trying);
-        let until = address.and_then(|to| self.dials.backlogged_until(io.now(), to));
+        let address = registration.last_dialed.filter(|_| is_trying);
+        let until = address.and_then(|to| self.dial_queue.backlogged_until(io.now(), to));
         if until.is_some() {
-            self.uplinks.set_due(conn, until);
+            self.uplinks.set_deadline(conn, until);
         }
         until.is_some()
     }
@@ -186,18 +193,18 @@ impl Tunnels {
     pub(super) fn on_dial_failed(
         &mut self,
         io: &mut Io,
-        at: Slot,
+        at: RegistrationId,
         failed: ConnId,
         failure: Failure,
     ) {
-        let Stage::Trying { conn, tried, slow_at, retry_after } = self.get(at).stage else {
+        let Stage::Connecting { conn, tried, slow_at, retry_after } = self.get(at).stage else {
             return;
         };
         if conn != failed {
             // The connection expired during its handshake, and has already been replaced.
             return;
         }
-        if self.check_proxy_auth(io, failure.why) {
+        if self.check_proxy_auth(io, failure.reason) {
             // All of the proxy's addresses would reject the same credentials, so do not try the
             // others.
             return self.on_failure(io, at, failure);
@@ -212,7 +219,7 @@ impl Tunnels {
         let rejected =
             matches!(why, DisconnectReason::Fault(Fault::Proxy(why)) if why.is_auth_failure());
         if rejected {
-            let until = self.dials.refused(io.now(), io.limits.backoff_max);
+            let until = self.dial_queue.on_proxy_refused(io.now(), io.limits.backoff_max);
             io.timers.schedule(Timer::Dials, Some(until));
         }
         rejected
@@ -220,23 +227,25 @@ impl Tunnels {
 
     /// Returns `true` while dialing is suspended because a proxy rejected the agent's credentials.
     pub(crate) fn is_suspended(&self, io: &Io) -> bool {
-        !self.dials.refused_for(io.now()).is_zero()
+        !self.dial_queue.remaining_backoff(io.now()).is_zero()
     }
 
     /// Handles a failed attempt or a lost tunnel: reports it and schedules the retry.
-    pub(super) fn on_failure(&mut self, io: &mut Io, at: Slot, failure: Failure) {
-        if self.abandon_move(io, at, failure.why) {
+    pub(super) fn on_failure(&mut self, io: &mut Io, at: RegistrationId, failure: Failure) {
+        if self.abandon_move(io, at, failure.reason) {
             return;
         }
         let group = self.group(at);
         let (served, surplus) = (group.served_by_others(at), group.is_surplus(at));
-        let raced = group.others(at).any(|other| matches!(other.stage, Stage::Trying { .. }));
+        let raced = group.others(at).any(|other| matches!(other.stage, Stage::Connecting { .. }));
         let generation = self.uplinks.token_generation();
         let registration = self.get_mut(at);
-        if core::mem::take(&mut registration.extra) && served == Served::ByOther {
+        if core::mem::take(&mut registration.extra) && served == ListenerAvailability::Online {
             return self.on_extra_failed(io, at, failure.retry_after);
         }
-        if !registration.is_online() && (surplus || raced && served == Served::No) {
+        if !registration.is_online()
+            && (surplus || raced && served == ListenerAvailability::Offline)
+        {
             // No retry is needed: another registration is online, or is connecting and will report
             // its own result.
             return self.set_stage(io, at, Stage::Inactive);
@@ -244,67 +253,68 @@ impl Tunnels {
         if registration.is_stable(io) {
             registration.failures = 0;
         }
-        if served != Served::ByOther {
+        if served != ListenerAvailability::Online {
             self.make_sole_dialer(io, at);
         }
         let registration = self.get_mut(at);
-        if registration.is_online() && served == Served::ByOther {
+        if registration.is_online() && served == ListenerAvailability::Online {
             // This tunnel was just online, so the cluster has a node for it. Cap the failure count
             // to keep the reconnect delay short.
             registration.failures = registration.failures.min(3);
         }
-        let retry = if registration.refused.is_some_and(|token| token != generation) {
-            // The rejected token has since been replaced, so retry immediately.
-            Duration::ZERO
-        } else {
-            registration.backoff(&mut io.rng, &io.limits, failure.retry_after, served)
-        };
+        let retry =
+            if registration.rejected_token_generation.is_some_and(|token| token != generation) {
+                // The rejected token has since been replaced, so retry immediately.
+                Duration::ZERO
+            } else {
+                registration.backoff(&mut io.rng, &io.limits, failure.retry_after, served)
+            };
         let node = core::mem::take(&mut registration.node);
-        let retry = retry.max(self.dials.refused_for(io.now()));
-        let why = failure.gateway.map_or(failure.why, DisconnectReason::Fault);
+        let retry = retry.max(self.dial_queue.remaining_backoff(io.now()));
+        let why = failure.gateway_error.map_or(failure.reason, DisconnectReason::Fault);
         match served {
             // Reaching a node to which the listener already has a tunnel is not an error, so report
             // nothing.
             _ if failure.wrong_node => {}
-            Served::ByOther => {
+            ListenerAvailability::Online => {
                 let (endpoint, service) = self.group(at).names();
-                let server = self.server_of(at);
+                let server = self.describe_server(at);
                 io.log(LogEvent::TunnelDown { endpoint, service, node, server, why, retry });
             }
-            Served::ByDraining => {}
-            Served::No => self.report_offline(io, at, why, retry),
+            ListenerAvailability::Draining => {}
+            ListenerAvailability::Offline => self.report_offline(io, at, why, retry),
         }
-        self.wait(io, at, retry);
+        self.schedule_retry(io, at, retry);
     }
 
     /// Makes this registration the only one that keeps reconnecting for a listener with no online
     /// tunnel. It takes over the lowest failure count among the listener's active registrations,
     /// and so the shortest backoff.
-    pub(super) fn make_sole_dialer(&mut self, io: &mut Io, at: Slot) {
+    pub(super) fn make_sole_dialer(&mut self, io: &mut Io, at: RegistrationId) {
         let active = self.group(at).others(at).filter(|other| !other.is_inactive());
         let fewest = active.fold(self.get(at).failures, |least, other| least.min(other.failures));
         self.get_mut(at).failures = fewest;
-        for at in self.group(at).select(|one| matches!(one.stage, Stage::Waiting(_))) {
+        for at in self.group(at).select(|one| matches!(one.stage, Stage::BackingOff(_))) {
             self.set_stage(io, at, Stage::Inactive);
         }
     }
 
     /// Schedules a registration's next attempt after the delay `wait`.
-    pub(super) fn wait(&mut self, io: &mut Io, at: Slot, wait: Duration) {
+    pub(super) fn schedule_retry(&mut self, io: &mut Io, at: RegistrationId, wait: Duration) {
         let until = io.now() + wait;
         io.timers.schedule(Timer::Registration(at), Some(until));
-        self.set_stage(io, at, Stage::Waiting(until));
+        self.set_stage(io, at, Stage::BackingOff(until));
     }
 
     /// Sets a registration's stage. If its connection attempt no longer counts toward the limit on
     /// concurrent attempts, starts the next queued attempt.
-    pub(super) fn set_stage(&mut self, io: &mut Io, at: Slot, stage: Stage) {
+    pub(super) fn set_stage(&mut self, io: &mut Io, at: RegistrationId, stage: Stage) {
         self.changed = true;
         let before = self.get_mut(at).set_stage(stage);
         match (before.is_counted(), stage.is_counted()) {
-            (false, true) => self.dials.begin(),
+            (false, true) => self.dial_queue.begin_attempt(),
             (true, false) => {
-                self.dials.finish_attempt();
+                self.dial_queue.finish_attempt();
                 self.start_queued_dials(io);
             }
             (false, false) | (true, true) => {}
@@ -314,19 +324,25 @@ impl Tunnels {
     pub(super) fn report_offline(
         &mut self,
         io: &mut Io,
-        at: Slot,
+        at: RegistrationId,
         why: DisconnectReason,
         retry: Duration,
     ) {
         self.group_mut(at).outage.record(io.now(), why);
         let (endpoint, service) = self.group(at).names();
-        io.log(LogEvent::Offline { endpoint, service, server: self.server_of(at), why, retry });
+        io.log(LogEvent::Offline {
+            endpoint,
+            service,
+            server: self.describe_server(at),
+            why,
+            retry,
+        });
     }
 
     /// Describes the server for use in events: the address that was dialed, or the name if there is
     /// none. With a proxy, the format is `SERVER via proxy PROXY`.
-    pub(super) fn server_of(&self, at: Slot) -> String {
-        let dialed = self.get(at).dialed.map(|address| address.to_string());
+    pub(super) fn describe_server(&self, at: RegistrationId) -> String {
+        let dialed = self.get(at).last_dialed.map(|address| address.to_string());
         let server = self.uplinks.authority();
         match &self.proxy {
             None => dialed.unwrap_or_else(|| server.into()),

@@ -8,13 +8,13 @@ use core::time::Duration;
 /// Whether a listener that needs to reconnect a tunnel still has an online tunnel, only a draining
 /// one, or none. This determines the reconnect delay.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Served {
+pub(super) enum ListenerAvailability {
     /// Another of the listener's tunnels is online.
-    ByOther,
+    Online,
     /// Only a draining tunnel serves the listener, until that tunnel closes.
-    ByDraining,
+    Draining,
     /// The listener is offline.
-    No,
+    Offline,
 }
 
 impl Registration {
@@ -32,9 +32,9 @@ impl Registration {
         rng: &mut Rng,
         limits: &Limits,
         retry_after: Duration,
-        served: Served,
+        served: ListenerAvailability,
     ) -> Duration {
-        if served == Served::ByDraining {
+        if served == ListenerAvailability::Draining {
             // Cap the failure count, so that attempts that fail while the old tunnel drains do not
             // cause a long backoff after it has closed.
             self.failures = self.failures.min(4);
@@ -42,17 +42,21 @@ impl Registration {
         let times = 1_u32.checked_shl(self.failures).unwrap_or(u32::MAX);
         self.failures = self.failures.saturating_add(1);
         let (least, most) = match served {
-            Served::ByOther => (SPREAD, REDUNDANT_BACKOFF_MAX),
-            Served::ByDraining => (limits.backoff_min, MOVING_BACKOFF_MAX),
-            Served::No if self.is_awaited && retry_after.is_zero() && self.refused.is_none() => {
-                (limits.backoff_min, limits.backoff_max.min(AWAITED_BACKOFF_MAX))
+            ListenerAvailability::Online => (JITTER_WINDOW, REDUNDANT_BACKOFF_MAX),
+            ListenerAvailability::Draining => (limits.backoff_min, MOVING_BACKOFF_MAX),
+            ListenerAvailability::Offline
+                if self.has_suspended_connections
+                    && retry_after.is_zero()
+                    && self.rejected_token_generation.is_none() =>
+            {
+                (limits.backoff_min, limits.backoff_max.min(RESUMPTION_BACKOFF_MAX))
             }
-            Served::No => (limits.backoff_min, limits.backoff_max),
+            ListenerAvailability::Offline => (limits.backoff_min, limits.backoff_max),
         };
         if retry_after.is_zero() {
             return jitter(rng, least.saturating_mul(times).min(most));
         }
-        if served == Served::ByDraining {
+        if served == ListenerAvailability::Draining {
             let least = retry_after.min(MOVING_BACKOFF_MAX);
             return least + jitter(rng, least / 2);
         }
@@ -70,7 +74,7 @@ const RETRY_AFTER_FACTOR_MAX: u32 = 4;
 const MOVING_BACKOFF_MAX: Duration = Duration::from_secs(1);
 
 /// The maximum reconnect delay while TCP connections are suspended. Forwarders use the same.
-const AWAITED_BACKOFF_MAX: Duration = Duration::from_secs(2);
+const RESUMPTION_BACKOFF_MAX: Duration = Duration::from_secs(2);
 
 /// The maximum reconnect delay while another of the listener's tunnels is online. It is long
 /// because retries may be futile: a load balancer may always pick the same node. The agent is
@@ -79,7 +83,7 @@ const REDUNDANT_BACKOFF_MAX: Duration = Duration::from_mins(2);
 
 /// The period over which agents that are still online spread their connection attempts after a node
 /// fails or joins.
-pub(super) const SPREAD: Duration = Duration::from_secs(2);
+pub(super) const JITTER_WINDOW: Duration = Duration::from_secs(2);
 
 /// Returns a uniformly random duration between zero and `span`, inclusive.
 pub(super) fn jitter(rng: &mut Rng, span: Duration) -> Duration {

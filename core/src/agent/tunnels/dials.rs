@@ -9,85 +9,87 @@
 //! credentials before other attempts start. While the proxy rejects them, the agent makes only an
 //! occasional attempt, however many endpoints it has.
 
-use super::Slot;
+use super::RegistrationId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
 use crate::basics::time::Instant;
 
 /// The queue of registrations that are waiting to dial, and the count of attempts in progress.
 #[derive(Default, Debug)]
-pub(super) struct Dials {
+pub(super) struct DialQueue {
     /// The state of proxy authentication, or `None` if no proxy is configured.
-    access: Option<Access>,
-    under_way: usize,
-    /// The registrations that are waiting to dial. Each is queued once, here or in `spare`.
-    waiting: VecDeque<Slot>,
+    proxy_auth: Option<ProxyAuth>,
+    in_progress: usize,
+    /// The registrations that are waiting to dial. Each is queued once, here or in
+    /// `waiting_redundant`.
+    waiting: VecDeque<RegistrationId>,
     /// Waiting registrations whose endpoints are already online through another node. They have
     /// lower priority.
-    spare: VecDeque<Slot>,
+    waiting_redundant: VecDeque<RegistrationId>,
     /// The addresses that are working off a queue of connections, and when that assumption expires.
     backlogged: SortedMap<SocketAddr, Instant>,
 }
 
 /// Whether the proxy accepts the agent's credentials.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Access {
+enum ProxyAuth {
     /// It is not known whether the proxy accepts the credentials, so only one connection attempt
     /// runs at a time.
     Unknown,
     Granted,
-    /// The proxy rejected the credentials. No attempt is made before `until`, and `times` counts
+    /// The proxy rejected the credentials. No attempt is made before `until`, and `count` counts
     /// the earlier consecutive rejections.
     Refused {
-        times: u32,
+        count: u32,
         until: Instant,
     },
 }
 
-impl Dials {
+impl DialQueue {
     /// Creates an empty queue. `by_proxy` is set if the agent connects through a proxy.
     pub(super) fn new(by_proxy: bool) -> Self {
-        Self { access: by_proxy.then_some(Access::Unknown), ..Self::default() }
+        Self { proxy_auth: by_proxy.then_some(ProxyAuth::Unknown), ..Self::default() }
     }
 
     /// Adds a registration to the back of the queue.
-    pub(super) fn queue(&mut self, at: Slot, is_spare: bool) {
-        if is_spare { &mut self.spare } else { &mut self.waiting }.push_back(at);
+    pub(super) fn queue(&mut self, at: RegistrationId, is_spare: bool) {
+        if is_spare { &mut self.waiting_redundant } else { &mut self.waiting }.push_back(at);
     }
 
     /// Dequeues the next registration, if fewer than `limit` attempts are in progress and proxy
     /// authentication allows another.
-    pub(super) fn next(&mut self, now: Instant, limit: usize) -> Option<Slot> {
-        let limit = if !self.refused_for(now).is_zero() {
+    pub(super) fn next(&mut self, now: Instant, limit: usize) -> Option<RegistrationId> {
+        let limit = if !self.remaining_backoff(now).is_zero() {
             0
         } else if self.is_trial() {
             1
         } else {
             limit
         };
-        let free = self.under_way < limit;
-        free.then(|| self.waiting.pop_front().or_else(|| self.spare.pop_front())).flatten()
+        let free = self.in_progress < limit;
+        free.then(|| self.waiting.pop_front().or_else(|| self.waiting_redundant.pop_front()))
+            .flatten()
     }
 
     /// Returns `true` if the proxy has not accepted the credentials, so attempts must run one at a
     /// time.
     pub(super) fn is_trial(&self) -> bool {
-        self.access.is_some_and(|access| access != Access::Granted)
+        self.proxy_auth.is_some_and(|access| access != ProxyAuth::Granted)
     }
 
     /// Records that a connection reached the server, which proves that any proxy accepts the
     /// credentials. Returns `true` if attempts were limited to one at a time until now.
-    pub(super) fn granted(&mut self) -> bool {
+    pub(super) fn on_proxy_accepted(&mut self) -> bool {
         let news = self.is_trial();
-        self.access = self.access.map(|_| Access::Granted);
+        self.proxy_auth = self.proxy_auth.map(|_| ProxyAuth::Granted);
         news
     }
 
     /// Limits connection attempts to one at a time again after a lost connection, because the proxy
     /// may have stopped accepting the credentials.
     pub(super) fn require_trial(&mut self) {
-        if self.access == Some(Access::Granted) {
-            self.access = Some(Access::Unknown);
+        if self.proxy_auth == Some(ProxyAuth::Granted) {
+            self.proxy_auth = Some(ProxyAuth::Unknown);
         }
     }
 
@@ -95,35 +97,35 @@ impl Dials {
     ///
     /// The delay starts at `least` and quadruples with each rejection. That keeps the agent below
     /// five attempts in 15 minutes, the lockout threshold of many directory services.
-    pub(super) fn refused(&mut self, now: Instant, least: Duration) -> Instant {
-        let times = match self.access {
+    pub(super) fn on_proxy_refused(&mut self, now: Instant, least: Duration) -> Instant {
+        let times = match self.proxy_auth {
             // This attempt started before the previous rejection, so do not extend the delay.
-            Some(Access::Refused { until, .. }) if now < until => return until,
-            Some(Access::Refused { times, .. }) => times + 1,
-            Some(Access::Unknown | Access::Granted) | None => 0,
+            Some(ProxyAuth::Refused { until, .. }) if now < until => return until,
+            Some(ProxyAuth::Refused { count: times, .. }) => times + 1,
+            Some(ProxyAuth::Unknown | ProxyAuth::Granted) | None => 0,
         };
         let times = times.min(REFUSALS_MAX);
         let until = now + least.saturating_mul(4_u32.pow(times));
-        self.access = Some(Access::Refused { times, until });
+        self.proxy_auth = Some(ProxyAuth::Refused { count: times, until });
         until
     }
 
     /// Returns how long dialing remains suspended because the proxy rejected the credentials.
-    pub(super) fn refused_for(&self, now: Instant) -> Duration {
-        match self.access {
-            Some(Access::Refused { until, .. }) => until.since(now),
-            Some(Access::Unknown | Access::Granted) | None => Duration::ZERO,
+    pub(super) fn remaining_backoff(&self, now: Instant) -> Duration {
+        match self.proxy_auth {
+            Some(ProxyAuth::Refused { until, .. }) => until.since(now),
+            Some(ProxyAuth::Unknown | ProxyAuth::Granted) | None => Duration::ZERO,
         }
     }
 
     /// Counts a new attempt toward the concurrency limit.
-    pub(super) fn begin(&mut self) {
-        self.under_way += 1;
+    pub(super) fn begin_attempt(&mut self) {
+        self.in_progress += 1;
     }
 
     /// Stops counting an attempt that has succeeded, failed or become slow.
     pub(super) fn finish_attempt(&mut self) {
-        self.under_way = self.under_way.saturating_sub(1);
+        self.in_progress = self.in_progress.saturating_sub(1);
     }
 
     /// Records that `address` has accepted a slow attempt.
@@ -138,9 +140,9 @@ impl Dials {
     }
 
     /// Removes the waiting registrations that do not satisfy `keep`.
-    pub(super) fn retain(&mut self, keep: impl Fn(&Slot) -> bool) {
+    pub(super) fn retain(&mut self, keep: impl Fn(&RegistrationId) -> bool) {
         self.waiting.retain(&keep);
-        self.spare.retain(keep);
+        self.waiting_redundant.retain(keep);
     }
 }
 

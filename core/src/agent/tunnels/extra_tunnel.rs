@@ -6,7 +6,7 @@
 //! extra tunnel gives new calls their own connection for as long as that helps.
 
 use super::registration::{Registration, Stage};
-use super::{Slot, Tunnels};
+use super::{RegistrationId, Tunnels};
 use crate::agent::io::{Io, Timer};
 use crate::basics::id::ConnId;
 use crate::basics::time::Instant;
@@ -21,11 +21,11 @@ impl Tunnels {
         let now = io.now();
         let Some(at) = self.uplinks.registration(tunnel) else { return };
         if let Some(uplink) = self.uplinks.get_mut(tunnel) {
-            uplink.busy = Some(now + BUSY_DURATION);
+            uplink.busy_until = Some(now + BUSY_DURATION);
         }
         let far = self.uplinks.tunnel(tunnel).is_some_and(|it| it.rpc().is_high_latency());
         let group = self.group(at);
-        let is_busy = |one: &Registration| self.busy(one).is_some_and(|until| until > now);
+        let is_busy = |one: &Registration| self.busy_until(one).is_some_and(|until| until > now);
         if !far || !group.is_online() || !group.all().filter(|one| one.is_online()).all(is_busy) {
             return;
         }
@@ -36,44 +36,45 @@ impl Tunnels {
         // Use an inactive registration for the extra tunnel, or one that is backing off because it
         // could not reach another node.
         let free = |one: &Registration| {
-            matches!(one.stage, Stage::Inactive | Stage::Waiting(_)) && one.old.is_empty()
+            matches!(one.stage, Stage::Inactive | Stage::BackingOff(_))
+                && one.draining_tunnels.is_empty()
         };
         if !group.all().any(tried)
             && let Some(&at) = group.select(free).first()
         {
             self.get_mut(at).extra = true;
-            self.wait(io, at, Duration::ZERO);
+            self.schedule_retry(io, at, Duration::ZERO);
         }
     }
 
     /// Closes an extra tunnel that is no longer needed, or schedules another check. The tunnel must
     /// have been open for `MIN_LIFETIME` and have no calls in flight, and none of the listener's
     /// tunnels may be busy with a large body.
-    pub(super) fn review_extra(&mut self, io: &mut Io, at: Slot) {
+    pub(super) fn reconcile_extra_tunnel(&mut self, io: &mut Io, at: RegistrationId) {
         let Stage::Online { since, conn } = self.get(at).stage else {
             return debug_assert!(false, "only an online tunnel is reviewed");
         };
-        let busy = self.group(at).all().filter_map(|one| self.busy(one));
+        let busy = self.group(at).all().filter_map(|one| self.busy_until(one));
         let until = busy.fold(since + MIN_LIFETIME, Instant::max);
         if until > io.now() {
             io.timers.schedule(Timer::Registration(at), Some(until));
         } else if self.uplinks.tunnel(conn).is_some_and(|tunnel| tunnel.calls() > 0) {
             io.timers.schedule(Timer::Registration(at), Some(io.now() + MIN_LIFETIME));
         } else {
-            self.drain_extra(io, at);
+            self.drain_extra_tunnel(io, at);
         }
     }
 
     /// Drains an extra tunnel (a second tunnel to the same node). If it is the listener's only
     /// tunnel or is still connecting, it is kept as a regular tunnel instead. A regular tunnel that
     /// is connecting must reach a node to which the listener has no tunnel yet.
-    pub(super) fn drain_extra(&mut self, io: &mut Io, at: Slot) {
+    pub(super) fn drain_extra_tunnel(&mut self, io: &mut Io, at: RegistrationId) {
         self.get_mut(at).extra = false;
         if let Some(conn) = self.get(at).conn()
             && self.uplinks.tunnel(conn).is_some()
             && self.group(at).others(at).any(Registration::is_online)
         {
-            self.get_mut(at).old.push(conn);
+            self.get_mut(at).draining_tunnels.push(conn);
             self.set_stage(io, at, Stage::Inactive);
             self.uplinks.send(io, conn, rpc::Input::Drain);
             self.restart_waiting(io, at.listener);
@@ -82,15 +83,20 @@ impl Tunnels {
 
     /// Handles a failed or lost extra tunnel. The tunnel is only an optimization, so the agent
     /// reports nothing and postpones the next one.
-    pub(super) fn on_extra_failed(&mut self, io: &mut Io, at: Slot, retry_after: Duration) {
+    pub(super) fn on_extra_failed(
+        &mut self,
+        io: &mut Io,
+        at: RegistrationId,
+        retry_after: Duration,
+    ) {
         self.get_mut(at).no_extra_before = io.now() + retry_after.max(MIN_LIFETIME);
         self.set_stage(io, at, Stage::Inactive);
         self.restart_waiting(io, at.listener);
     }
 
     /// Returns the time until which a registration's tunnel counts as busy with a large body.
-    fn busy(&self, registration: &Registration) -> Option<Instant> {
-        self.uplinks.get(registration.conn()?)?.busy
+    fn busy_until(&self, registration: &Registration) -> Option<Instant> {
+        self.uplinks.get(registration.conn()?)?.busy_until
     }
 }
 

@@ -5,16 +5,16 @@ mod attempts;
 mod backoff;
 mod dials;
 mod extra_tunnel;
-mod moves;
+mod migration;
 mod outage;
 mod redundancy;
 mod registration;
 mod replacement;
 
+use super::dns_cache::{NameId, Waiter};
 use super::io::{Io, Timer};
 use super::listeners::{Listener, ListenerKey, PerListener};
 use super::message::Token;
-use super::names::{NameId, Waiter};
 use super::options::Options;
 use super::settings::authority;
 use super::status::Status;
@@ -35,16 +35,16 @@ use crate::protocols::tunnel::Refusal;
 use crate::protocols::{rpc, tcp};
 use crate::routing::EndpointId;
 use attempts::Failure;
-use backoff::{SPREAD, jitter};
-use dials::Dials;
-use moves::Moves;
-use redundancy::{Group, State};
+use backoff::{JITTER_WINDOW, jitter};
+use dials::DialQueue;
+use migration::MigrationLimiter;
+use redundancy::{RegistrationGroup, State};
 use registration::{Registration, Stage};
 
 /// Identifies one of a listener's registrations. The first slots of all listeners sort first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Slot {
-    nth: usize,
+pub(super) struct RegistrationId {
+    index: usize,
     pub(super) listener: ListenerKey,
 }
 
@@ -53,9 +53,9 @@ pub(super) struct Slot {
 #[expect(clippy::struct_excessive_bools, reason = "the flags are independent")]
 pub(super) struct Tunnels {
     pub(super) uplinks: Uplinks,
-    groups: PerListener<Group>,
-    dials: Dials,
-    moves: Moves,
+    groups: PerListener<RegistrationGroup>,
+    dial_queue: DialQueue,
+    migration_limiter: MigrationLimiter,
     /// The DNS cache entry of the host that tunnels dial: the server, or the proxy if one is
     /// configured.
     server: NameId,
@@ -67,12 +67,12 @@ pub(super) struct Tunnels {
     /// The instance ID of the process, if the agent introduces itself to the nodes' history.
     instance: Option<u64>,
     /// Whether the token can be replaced at runtime, in which case a rejected token is not fatal.
-    fresh_tokens: bool,
+    can_refresh_token: bool,
     report_access: bool,
     report_gateways: bool,
-    password_wins: bool,
+    prefer_protected_agents: bool,
     /// The number of listeners that have not been stopped or rejected.
-    active: usize,
+    active_listeners: usize,
     /// Whether any listener has ever been online.
     ever_online: bool,
     /// Whether a registration's stage was set since [`take_changed`](Self::take_changed).
@@ -85,25 +85,25 @@ impl Tunnels {
         Self {
             uplinks,
             groups: PerListener::new(),
-            dials: Dials::new(proxy.is_some()),
-            moves: Moves::default(),
+            dial_queue: DialQueue::new(proxy.is_some()),
+            migration_limiter: MigrationLimiter::default(),
             host: if server.host.contains(':') {
                 format!("[{}]", server.host)
             } else {
                 server.host.clone()
             },
             server: match proxy {
-                Some(proxy) => io.names.add(&proxy.host, proxy.port),
-                None => io.names.add(&server.host, server.port),
+                Some(proxy) => io.dns_cache.add(&proxy.host, proxy.port),
+                None => io.dns_cache.add(&server.host, server.port),
             },
             proxy: proxy.as_ref().map(|proxy| authority(&proxy.host, proxy.port, Transport::Plain)),
             per_listener: options.tunnels,
             instance: options.instance,
-            fresh_tokens: options.fresh_tokens,
+            can_refresh_token: options.can_refresh_token,
             report_access: options.report_access,
             report_gateways: options.report_gateways,
-            password_wins: options.password_wins,
-            active: 0,
+            prefer_protected_agents: options.prefer_protected_agents,
+            active_listeners: 0,
             ever_online: false,
             changed: false,
         }
@@ -115,7 +115,7 @@ impl Tunnels {
 
     /// Returns `true` if no connection to the server is open, and none will be opened.
     pub(super) fn is_finished(&self) -> bool {
-        self.active == 0 && self.uplinks.is_empty()
+        self.active_listeners == 0 && self.uplinks.is_empty()
     }
 
     /// Returns `true` if there are listeners and the server permanently rejected all of them.
@@ -126,10 +126,11 @@ impl Tunnels {
 
     /// Adds the number of listeners in each state, and of their tunnels, to `status`. Of the
     /// listeners in `uncounted`, only the tunnels are added.
-    pub(super) fn count(&self, status: &mut Status, uncounted: &SortedSet<ListenerKey>) {
+    pub(super) fn add_to_status(&self, status: &mut Status, uncounted: &SortedSet<ListenerKey>) {
         for key in self.listeners() {
             let group = self.groups.at(key);
-            let tunnels = group.all().map(|one| one.old.len() + usize::from(one.is_online()));
+            let tunnels =
+                group.all().map(|one| one.draining_tunnels.len() + usize::from(one.is_online()));
             let tunnels: usize = tunnels.sum();
             status.tunnels += tunnels;
             match group.state {
@@ -150,7 +151,7 @@ impl Tunnels {
         self.server
     }
 
-    pub(super) fn endpoint(&self, at: Slot) -> EndpointId {
+    pub(super) fn endpoint(&self, at: RegistrationId) -> EndpointId {
         self.group(at).endpoint.clone()
     }
 
@@ -159,16 +160,16 @@ impl Tunnels {
     }
 
     /// Returns `true` if a listener may have more than one tunnel.
-    pub(super) const fn allows_several(&self) -> bool {
+    pub(super) const fn allows_multiple_tunnels(&self) -> bool {
         self.per_listener > 1
     }
 
     /// If `conn` is the current tunnel of its registration, returns the registration and the
     /// cluster size that the node reported.
-    pub(super) fn current(&self, conn: ConnId) -> Option<(Slot, usize)> {
+    pub(super) fn current(&self, conn: ConnId) -> Option<(RegistrationId, usize)> {
         let at = self.uplinks.registration(conn)?;
         let registration = self.get(at);
-        (registration.conn() == Some(conn)).then_some((at, registration.nodes))
+        (registration.conn() == Some(conn)).then_some((at, registration.cluster_size))
     }
 
     /// Returns `true` if the result of [`current`](Self::current) may have changed since the last
@@ -179,15 +180,15 @@ impl Tunnels {
 
     /// Adds a listener, which connects after [`start`](Self::start).
     pub(super) fn add(&mut self, now: Instant, key: ListenerKey, listener: &Listener) {
-        self.groups.insert(key, Group::new(now, key, listener, self.per_listener));
-        self.active += 1;
+        self.groups.insert(key, RegistrationGroup::new(now, key, listener, self.per_listener));
+        self.active_listeners += 1;
     }
 
     /// Reports the access of a listener that has been updated in place.
     pub(super) fn update(&mut self, io: &mut Io, key: ListenerKey, listener: &Listener) {
         self.groups.at_mut(key).access.update(listener);
         if self.report_access {
-            self.update_access(io, Slot { nth: 0, listener: key });
+            self.update_access(io, RegistrationId { index: 0, listener: key });
         }
     }
 
@@ -198,7 +199,7 @@ impl Tunnels {
 
     /// Reports a private link for which no public URL has arrived.
     pub(super) fn on_link_timer(&mut self, io: &mut Io, listener: ListenerKey) {
-        self.update_access(io, Slot { nth: 0, listener });
+        self.update_access(io, RegistrationId { index: 0, listener });
     }
 
     /// Reports that a listener's private link has expired.
@@ -211,12 +212,12 @@ impl Tunnels {
     }
 
     pub(super) fn start(&mut self, io: &mut Io, listener: ListenerKey) {
-        self.on_timer(io, Slot { nth: 0, listener });
+        self.on_timer(io, RegistrationId { index: 0, listener });
     }
 
     /// Records whether suspended connections wait for a registration to reconnect.
-    pub(super) fn set_awaited(&mut self, at: Slot, is_awaited: bool) {
-        self.get_mut(at).is_awaited = is_awaited;
+    pub(super) fn set_has_suspended_connections(&mut self, at: RegistrationId, is_awaited: bool) {
+        self.get_mut(at).has_suspended_connections = is_awaited;
     }
 
     /// Stops dialing for these listeners, and asks the server to send no new calls to them.
@@ -225,20 +226,20 @@ impl Tunnels {
             self.deactivate_listener(*listener, State::Stopped);
         }
         self.uplinks.mark_stopping(io, listeners);
-        self.dials.retain(|at| self.groups.at(at.listener).state == State::Active);
-        for nth in 0..self.per_listener {
+        self.dial_queue.retain(|at| self.groups.at(at.listener).state == State::Active);
+        for index in 0..self.per_listener {
             for &listener in listeners {
-                let at = Slot { nth, listener };
+                let at = RegistrationId { index, listener };
                 let conn = self.get(at).conn();
                 self.set_stage(io, at, Stage::Ended);
                 match conn {
                     Some(conn) if self.uplinks.tunnel(conn).is_some() => {
-                        self.get_mut(at).old.push(conn);
+                        self.get_mut(at).draining_tunnels.push(conn);
                     }
                     Some(conn) => _ = self.uplinks.remove(io, conn),
                     None => {}
                 }
-                for conn in self.get(at).old.clone() {
+                for conn in self.get(at).draining_tunnels.clone() {
                     self.uplinks.send(io, conn, rpc::Input::Drain);
                 }
             }
@@ -250,7 +251,7 @@ impl Tunnels {
         io.timers.forget(Timer::LinkUrl(listener));
         for at in self.groups.remove(listener).select(|_| true) {
             io.timers.forget(Timer::Registration(at));
-            io.names.leave(self.server, Waiter::Registration(at));
+            io.dns_cache.remove_waiter(self.server, Waiter::Registration(at));
         }
     }
 
@@ -260,7 +261,7 @@ impl Tunnels {
         if self.uplinks.replace_token(io, token) {
             for listener in self.listeners() {
                 for at in self.groups.at(listener).select(Registration::waits_for_token) {
-                    self.wait(io, at, Duration::ZERO);
+                    self.schedule_retry(io, at, Duration::ZERO);
                 }
             }
         }
@@ -268,9 +269,15 @@ impl Tunnels {
 
     /// Starts the handshake, with the additional headers `more`, on a connection that reached the
     /// server. If other attempts were waiting for it to confirm the proxy credentials, starts them.
-    pub(super) fn on_connected(&mut self, io: &mut Io, conn: ConnId, at: Slot, mut more: Fields) {
-        let Group { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
-        access.protection(self.password_wins).write(&mut more);
+    pub(super) fn on_connected(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        at: RegistrationId,
+        mut more: Fields,
+    ) {
+        let RegistrationGroup { endpoint, tcp, outage, access, .. } = self.groups.at(at.listener);
+        access.protection(self.prefer_protected_agents).write(&mut more);
         if self.report_access {
             more.push(ACCESS_REPORTS_HEADER.as_bytes(), b"1");
         }
@@ -278,13 +285,19 @@ impl Tunnels {
             AgentReport { instance, outage: outage.report(io.now()) }.write(&mut more);
         }
         self.uplinks.start_handshake(io, conn, endpoint.as_str(), *tcp, more);
-        if self.dials.granted() {
+        if self.dial_queue.on_proxy_accepted() {
             self.start_queued_dials(io);
         }
     }
 
     /// Handles a change of a connection that was dialed for the registration `at`.
-    pub(super) fn handle(&mut self, io: &mut Io, conn: ConnId, at: Slot, event: UplinkEvent) {
+    pub(super) fn handle(
+        &mut self,
+        io: &mut Io,
+        conn: ConnId,
+        at: RegistrationId,
+        event: UplinkEvent,
+    ) {
         match event {
             UplinkEvent::Accepted(answer) => self.on_accepted(io, at, conn, &answer),
             UplinkEvent::Access(report) => self.group_mut(at).access.receive(conn, *report),
@@ -298,7 +311,7 @@ impl Tunnels {
             }
             UplinkEvent::Replace => self.replace(io, at, conn),
             UplinkEvent::Liveness(change) => self.on_liveness(io, at, conn, change),
-            UplinkEvent::Timeout if !self.get(at).old.contains(&conn) => {
+            UplinkEvent::Timeout if !self.get(at).draining_tunnels.contains(&conn) => {
                 self.uplinks.close(io, conn, Reason::HeartbeatTimeout);
             }
             // Drain a replaced tunnel only while the listener has another online tunnel.
@@ -316,7 +329,7 @@ impl Tunnels {
     }
 
     /// Reports who can reach a listener, if that has changed.
-    fn update_access(&mut self, io: &mut Io, at: Slot) {
+    fn update_access(&mut self, io: &mut Io, at: RegistrationId) {
         let is_alone = self.groups.len() == 1;
         let group = self.group_mut(at);
         let online = group.all().filter(|one| one.is_online()).filter_map(Registration::conn);
@@ -335,16 +348,18 @@ impl Tunnels {
 
     /// Handles a successful WebSocket handshake. Closes the connection instead of opening a tunnel
     /// if the listener already has a tunnel to this node.
-    fn on_accepted(&mut self, io: &mut Io, at: Slot, conn: ConnId, answer: &Fields) {
+    fn on_accepted(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, answer: &Fields) {
         if self.group(at).access.needs_login() && !wire::is_announced(answer) {
             return self.on_login_unsupported(io, at, conn);
         }
-        self.group_mut(at).unsupported_left = None;
+        self.group_mut(at).unsupported_retries_remaining = None;
         if let Registration {
-            stage: Stage::Trying { slow_at: None, .. }, dialed: Some(to), ..
+            stage: Stage::Connecting { slow_at: None, .. },
+            last_dialed: Some(to),
+            ..
         } = *self.get(at)
         {
-            self.dials.record_backlog(io.now(), to);
+            self.dial_queue.record_backlog(io.now(), to);
         }
         let instance = self.uplinks.get(conn).and_then(|uplink| uplink.instance);
         let taken = self.group(at).has_tunnel_to(&self.uplinks, at, instance);
@@ -371,10 +386,10 @@ impl Tunnels {
 
     /// Closes a connection to a node that cannot log users in. In a cluster, the next attempt may
     /// reach a node that can.
-    fn on_login_unsupported(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
+    fn on_login_unsupported(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) {
         let is_cluster = self.uplinks.get(conn).is_some_and(|uplink| uplink.instance.is_some());
         self.uplinks.remove(io, conn);
-        let left = &mut self.group_mut(at).unsupported_left;
+        let left = &mut self.group_mut(at).unsupported_retries_remaining;
         if left.is_some_and(|left| left == 0 || !is_cluster) {
             return self.reject(io, at, conn, 501, LOGIN_UNSUPPORTED.into());
         }
@@ -384,7 +399,14 @@ impl Tunnels {
 
     /// Handles an HTTP error response to a handshake in which the agent presented the token of
     /// generation `token`.
-    fn on_refused(&mut self, io: &mut Io, at: Slot, conn: ConnId, refusal: &Refusal, token: usize) {
+    fn on_refused(
+        &mut self,
+        io: &mut Io,
+        at: RegistrationId,
+        conn: ConnId,
+        refusal: &Refusal,
+        token: usize,
+    ) {
         let (status, mut code) = (refusal.status, refusal.code());
         // A rejection is permanent only if it comes from a Pico node. One from a proxy in front of
         // the node may be transient.
@@ -397,7 +419,7 @@ impl Tunnels {
         let lasts = lasts && !self.group(at).was_online;
         // A node without TCP support takes the end of the path for a part of the endpoint ID.
         if self.group(at).tcp.is_some() && code == Reason::InvalidEndpoint.codes().code {
-            let left = &mut self.group_mut(at).unsupported_left;
+            let left = &mut self.group_mut(at).unsupported_retries_remaining;
             if *left != Some(0) {
                 *left = left.map(|left| left - 1);
                 return self.on_dial_failed(
@@ -410,14 +432,14 @@ impl Tunnels {
             code = tcp::UNSUPPORTED.into();
         }
         // If the token can be replaced, a later token may be accepted or grant more endpoints.
-        let by_token = self.fresh_tokens && matches!(status, 401 | 403);
+        let by_token = self.can_refresh_token && matches!(status, 401 | 403);
         if by_token {
-            self.get_mut(at).refused = Some(token);
+            self.get_mut(at).rejected_token_generation = Some(token);
         }
         if by_token || !lasts {
             let failure = Failure {
                 retry_after: refusal.retry_after,
-                gateway: refusal.gateway_fault().filter(|_| self.report_gateways),
+                gateway_error: refusal.gateway_fault().filter(|_| self.report_gateways),
                 ..DisconnectReason::Status(status).into()
             };
             return self.on_dial_failed(io, at, conn, failure);
@@ -426,7 +448,7 @@ impl Tunnels {
     }
 
     /// Ends a registration for good, and its listener unless another registration is active.
-    fn reject(&mut self, io: &mut Io, at: Slot, conn: ConnId, status: u16, code: String) {
+    fn reject(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, status: u16, code: String) {
         if self.get(at).conn() != Some(conn) {
             return;
         }
@@ -439,21 +461,21 @@ impl Tunnels {
     }
 
     /// Brings a registration online after the first ping round trip on its connection.
-    fn on_round_trip(&mut self, io: &mut Io, at: Slot, conn: ConnId, rtt: Duration) {
+    fn on_round_trip(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, rtt: Duration) {
         if self.get(at).conn() == Some(conn) && !self.get(at).is_online() {
             self.set_online(io, at, conn, rtt);
         }
     }
 
     /// Brings a registration online, reports that, and updates the listener's other registrations.
-    fn set_online(&mut self, io: &mut Io, at: Slot, conn: ConnId, rtt: Duration) {
+    fn set_online(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, rtt: Duration) {
         self.set_stage(io, at, Stage::Online { conn, since: io.now() });
-        self.uplinks.set_due(conn, None);
+        self.uplinks.set_deadline(conn, None);
         let other_online = self.group(at).others(at).any(Registration::is_online);
         if self.get(at).extra && other_online {
             // Do not report an extra tunnel to the user, because the listener already has a tunnel
             // to this node.
-            return self.review_extra(io, at);
+            return self.reconcile_extra_tunnel(io, at);
         }
         let ((endpoint, service), node) = (self.group(at).names(), self.uplinks.node(conn));
         let registration = self.get_mut(at);
@@ -475,14 +497,14 @@ impl Tunnels {
 
     /// Handles the cluster size reported by a registration's node, and adds tunnels if the cluster
     /// has grown.
-    fn on_cluster_size(&mut self, io: &mut Io, at: Slot, nodes: usize) {
-        let before = self.group(at).nodes();
-        if nodes > core::mem::replace(&mut self.get_mut(at).nodes, nodes) {
+    fn on_cluster_size(&mut self, io: &mut Io, at: RegistrationId, nodes: usize) {
+        let before = self.group(at).cluster_size();
+        if nodes > core::mem::replace(&mut self.get_mut(at).cluster_size, nodes) {
             // A tunnel to a new node is more valuable than an extra tunnel to the same node.
-            let more = self.group(at).nodes() > before;
+            let more = self.group(at).cluster_size() > before;
             for at in self.group(at).select(|_| more) {
                 if self.get(at).extra {
-                    self.drain_extra(io, at);
+                    self.drain_extra_tunnel(io, at);
                 }
             }
             self.restart_waiting(io, at.listener);
@@ -497,42 +519,43 @@ impl Tunnels {
             return;
         }
         // Also retry a registration that a node rejected while another was still connecting.
-        let restarts = |one: &Registration| matches!(one.stage, Stage::Ended | Stage::Waiting(_));
+        let restarts =
+            |one: &Registration| matches!(one.stage, Stage::Ended | Stage::BackingOff(_));
         for at in self.groups.at(listener).select(restarts) {
             self.set_stage(io, at, Stage::Inactive);
         }
-        for at in self.groups.at(listener).missing() {
+        for at in self.groups.at(listener).registrations_to_connect() {
             let registration = self.get_mut(at);
             (registration.failures, registration.extra) = (0, false);
-            let wait = jitter(&mut io.rng, SPREAD);
-            self.wait(io, at, wait);
+            let wait = jitter(&mut io.rng, JITTER_WINDOW);
+            self.schedule_retry(io, at, wait);
         }
     }
 
     /// Schedules a registration's replaced tunnels to drain after `leave_delay`, now that the
     /// listener is online again.
-    fn schedule_drain(&mut self, io: &mut Io, at: Slot) {
-        for conn in self.get(at).old.clone() {
-            self.uplinks.set_due(conn, Some(io.now() + io.limits.leave_delay));
-            io.mark(conn);
+    fn schedule_drain(&mut self, io: &mut Io, at: RegistrationId) {
+        for conn in self.get(at).draining_tunnels.clone() {
+            self.uplinks.set_deadline(conn, Some(io.now() + io.limits.leave_delay));
+            io.mark_dirty(conn);
         }
     }
 
     /// Handles the close of an established connection to the server.
-    fn on_closed(&mut self, io: &mut Io, at: Slot, conn: ConnId, why: DisconnectReason) {
-        self.dials.require_trial();
+    fn on_closed(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId, why: DisconnectReason) {
+        self.dial_queue.require_trial();
         self.group_mut(at).access.close(conn);
         let registration = self.get_mut(at);
-        let was_draining = registration.old.contains(&conn);
-        registration.old.retain(|old| *old != conn);
+        let was_draining = registration.draining_tunnels.contains(&conn);
+        registration.draining_tunnels.retain(|old| *old != conn);
         if registration.conn() == Some(conn) {
             let retry_after = registration.retry_after();
             self.choose_next_address(io, at);
             self.on_failure(io, at, Failure { retry_after, ..why.into() });
-        } else if was_draining && let Some(retry) = self.group(at).offline_for(io.now()) {
+        } else if was_draining && let Some(retry) = self.group(at).reconnect_delay(io.now()) {
             // The agent has dialed other addresses since the closed tunnel was opened, so the last
             // dialed address would be misleading. Report the server's name instead.
-            self.get_mut(at).dialed = None;
+            self.get_mut(at).last_dialed = None;
             self.report_offline(io, at, why, retry);
         }
     }
@@ -541,23 +564,23 @@ impl Tunnels {
         let group = self.groups.at_mut(listener);
         if group.state == State::Active {
             group.state = state;
-            self.active -= 1;
+            self.active_listeners -= 1;
         }
     }
 
-    fn group(&self, at: Slot) -> &Group {
+    fn group(&self, at: RegistrationId) -> &RegistrationGroup {
         self.groups.at(at.listener)
     }
 
-    fn group_mut(&mut self, at: Slot) -> &mut Group {
+    fn group_mut(&mut self, at: RegistrationId) -> &mut RegistrationGroup {
         self.groups.at_mut(at.listener)
     }
 
-    fn get(&self, at: Slot) -> &Registration {
+    fn get(&self, at: RegistrationId) -> &Registration {
         self.group(at).get(at)
     }
 
-    fn get_mut(&mut self, at: Slot) -> &mut Registration {
+    fn get_mut(&mut self, at: RegistrationId) -> &mut Registration {
         self.group_mut(at).get_mut(at)
     }
 }

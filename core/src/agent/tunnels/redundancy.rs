@@ -6,9 +6,9 @@
 //! more nodes than the listener has tunnels, and become inactive when there are no nodes left for
 //! them.
 
-use super::Slot;
+use super::RegistrationId;
 use super::access::AccessView;
-use super::backoff::Served;
+use super::backoff::ListenerAvailability;
 use super::outage::CurrentOutage;
 use super::registration::{Registration, Stage};
 use crate::agent::io::Io;
@@ -23,14 +23,14 @@ use crate::routing::EndpointId;
 
 /// The registrations of one listener.
 #[derive(Debug)]
-pub(super) struct Group {
+pub(super) struct RegistrationGroup {
     listener: ListenerKey,
     pub(super) endpoint: EndpointId,
     /// The options of a TCP endpoint, or `None` for an HTTP endpoint.
     pub(super) tcp: Option<TcpOptions>,
     /// How many more nodes without TCP support, or without login, the listener may reach before it
     /// is rejected. `None` once a node has accepted it.
-    pub(super) unsupported_left: Option<u8>,
+    pub(super) unsupported_retries_remaining: Option<u8>,
     /// The service's display name.
     service: String,
     pub(super) state: State,
@@ -57,7 +57,7 @@ pub(super) enum State {
     Stopped,
 }
 
-impl Group {
+impl RegistrationGroup {
     /// Creates `count` registrations, of which the first dials at `now`.
     pub(super) fn new(now: Instant, key: ListenerKey, listener: &Listener, count: usize) -> Self {
         let registration = |nth| Registration::new(nth, (nth == 0).then_some(now));
@@ -65,7 +65,7 @@ impl Group {
             listener: key,
             endpoint: listener.endpoint.clone(),
             tcp: listener.tcp,
-            unsupported_left: Some(UNSUPPORTED_RETRIES),
+            unsupported_retries_remaining: Some(UNSUPPORTED_RETRIES),
             service: listener.backend.name.clone(),
             state: State::Active,
             was_online: false,
@@ -83,12 +83,12 @@ impl Group {
         (self.endpoint.as_str().into(), self.service.clone())
     }
 
-    pub(super) fn get(&self, at: Slot) -> &Registration {
-        self.registrations.get(at.nth).expect("the number of registrations is fixed")
+    pub(super) fn get(&self, at: RegistrationId) -> &Registration {
+        self.registrations.get(at.index).expect("the number of registrations is fixed")
     }
 
-    pub(super) fn get_mut(&mut self, at: Slot) -> &mut Registration {
-        self.registrations.get_mut(at.nth).expect("the number of registrations is fixed")
+    pub(super) fn get_mut(&mut self, at: RegistrationId) -> &mut Registration {
+        self.registrations.get_mut(at.index).expect("the number of registrations is fixed")
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = &Registration> {
@@ -96,14 +96,14 @@ impl Group {
     }
 
     /// Iterates over all registrations except `at`.
-    pub(super) fn others(&self, at: Slot) -> impl Iterator<Item = &Registration> {
-        self.all().enumerate().filter_map(move |(nth, one)| (nth != at.nth).then_some(one))
+    pub(super) fn others(&self, at: RegistrationId) -> impl Iterator<Item = &Registration> {
+        self.all().enumerate().filter_map(move |(nth, one)| (nth != at.index).then_some(one))
     }
 
     /// Returns the IDs of the registrations that satisfy `wanted`.
-    pub(super) fn select(&self, wanted: impl Fn(&Registration) -> bool) -> Vec<Slot> {
+    pub(super) fn select(&self, wanted: impl Fn(&Registration) -> bool) -> Vec<RegistrationId> {
         let selected = self.all().enumerate().filter(|(_, one)| wanted(one));
-        selected.map(|(nth, _)| Slot { nth, listener: self.listener }).collect()
+        selected.map(|(index, _)| RegistrationId { index, listener: self.listener }).collect()
     }
 
     pub(super) fn is_online(&self) -> bool {
@@ -112,38 +112,38 @@ impl Group {
 
     /// Returns the delay until the next attempt, if the listener is reconnecting and has no online
     /// or draining tunnel.
-    pub(super) fn offline_for(&self, now: Instant) -> Option<Duration> {
-        let retry = self.all().filter_map(|one| one.retry(now)).min();
-        retry.filter(|_| !self.all().any(Registration::serves))
+    pub(super) fn reconnect_delay(&self, now: Instant) -> Option<Duration> {
+        let retry = self.all().filter_map(|one| one.retry_delay(now)).min();
+        retry.filter(|_| !self.all().any(Registration::is_serving))
     }
 
     /// Returns whether the listener has an online tunnel, only a draining one, or none, ignoring
     /// the current connection of `at`.
-    pub(super) fn served_by_others(&self, at: Slot) -> Served {
+    pub(super) fn served_by_others(&self, at: RegistrationId) -> ListenerAvailability {
         if self.others(at).any(Registration::is_online) {
-            Served::ByOther
-        } else if self.all().any(|one| !one.old.is_empty()) {
-            Served::ByDraining
+            ListenerAvailability::Online
+        } else if self.all().any(|one| !one.draining_tunnels.is_empty()) {
+            ListenerAvailability::Draining
         } else {
-            Served::No
+            ListenerAvailability::Offline
         }
     }
 
     /// Returns the inactive registrations that must connect so that the listener has one tunnel per
     /// node, up to its tunnel limit.
-    pub(super) fn missing(&self) -> Vec<Slot> {
+    pub(super) fn registrations_to_connect(&self) -> Vec<RegistrationId> {
         let mut inactive = self.select(|one| one.stage == Stage::Inactive);
-        inactive.truncate(self.nodes().saturating_sub(self.active_count()));
+        inactive.truncate(self.cluster_size().saturating_sub(self.active_count()));
         inactive
     }
 
     /// Returns `true` if an offline registration does not need to connect. That is the case if its
     /// listener is online and more of the listener's tunnels are online or connecting than the
     /// cluster has nodes.
-    pub(super) fn is_surplus(&self, at: Slot) -> bool {
+    pub(super) fn is_surplus(&self, at: RegistrationId) -> bool {
         !self.get(at).extra
             && self.others(at).any(Registration::is_online)
-            && self.active_count() > self.nodes()
+            && self.active_count() > self.cluster_size()
     }
 
     /// Returns `true` if another registration of the same listener has a tunnel to this node
@@ -152,10 +152,10 @@ impl Group {
     pub(super) fn has_tunnel_to(
         &self,
         uplinks: &Uplinks,
-        at: Slot,
+        at: RegistrationId,
         node: Option<InstanceId>,
     ) -> bool {
-        let alone = self.others(at).all(|other| other.nodes < 2);
+        let alone = self.others(at).all(|other| other.cluster_size < 2);
         self.others(at).filter_map(Registration::conn).any(|conn| {
             uplinks.get(conn).is_some_and(|uplink| uplink.instance == node)
                 && (node.is_some() || alone && uplinks.tunnel(conn).is_some())
@@ -163,8 +163,12 @@ impl Group {
     }
 
     /// Returns the largest cluster size reported on the online tunnels.
-    pub(super) fn nodes(&self) -> usize {
-        self.all().filter(|one| one.is_online()).map(|one| one.nodes).max().unwrap_or_default()
+    pub(super) fn cluster_size(&self) -> usize {
+        self.all()
+            .filter(|one| one.is_online())
+            .map(|one| one.cluster_size)
+            .max()
+            .unwrap_or_default()
     }
 
     /// Returns the number of registrations that are online or trying to connect, excluding extra

@@ -10,7 +10,7 @@ use crate::basics::time::Instant;
 #[derive(Default, Debug)]
 pub(super) struct Registration {
     /// The number of nodes available to connect to, as reported by the connected node.
-    pub(super) nodes: usize,
+    pub(super) cluster_size: usize,
     pub(super) stage: Stage,
     /// Whether this is an extra tunnel: a second tunnel to the same node, opened because large
     /// bodies keep the first one busy.
@@ -21,12 +21,12 @@ pub(super) struct Registration {
     /// Whether this connection attempt was started in parallel with a slow one (Happy Eyeballs).
     /// Such an attempt never starts a parallel one itself, or the two would alternate forever
     /// without backoff.
-    pub(super) races: bool,
+    pub(super) is_racing: bool,
     /// Whether the listener had resumable connections at the latest failure.
-    pub(super) is_awaited: bool,
+    pub(super) has_suspended_connections: bool,
     /// Previous tunnels that the node or the agent is draining. Their calls in flight can still
     /// finish.
-    pub(super) old: Vec<ConnId>,
+    pub(super) draining_tunnels: Vec<ConnId>,
     /// The number of consecutive failures, which determines the backoff. It is reset once a tunnel
     /// has stayed up for `backoff_reset`.
     pub(super) failures: u32,
@@ -36,14 +36,14 @@ pub(super) struct Registration {
     pub(super) ignores_stalls_until: Instant,
     /// If the last attempt failed because the server rejected the token, that token's generation (a
     /// counter that increases each time the token is replaced).
-    pub(super) refused: Option<usize>,
+    pub(super) rejected_token_generation: Option<usize>,
     /// The index of the server address at which the next attempt starts.
-    pub(super) first: usize,
+    pub(super) first_address_index: usize,
     /// The name of the tunnel's node, or empty if no tunnel has been up since the last reported
     /// failure.
     pub(super) node: String,
     /// The address that was dialed last, or `None` if a DNS lookup has failed since.
-    pub(super) dialed: Option<SocketAddr>,
+    pub(super) last_dialed: Option<SocketAddr>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
@@ -53,7 +53,7 @@ pub(super) enum Stage {
     #[default]
     Inactive,
     /// Backing off until the next attempt.
-    Waiting(Instant),
+    BackingOff(Instant),
     /// Waiting for the DNS lookup of the server.
     Resolving,
     /// Waiting in the queue that limits concurrent connection attempts.
@@ -62,7 +62,7 @@ pub(super) enum Stage {
     /// addresses that have failed in this attempt, and `retry_after` is the longest `Retry-After`
     /// delay that any of them sent. The attempt counts toward the limit on concurrent attempts
     /// until `slow_at`, which is then cleared so that a slow attempt does not block others.
-    Trying { conn: ConnId, tried: usize, slow_at: Option<Instant>, retry_after: Duration },
+    Connecting { conn: ConnId, tried: usize, slow_at: Option<Instant>, retry_after: Duration },
     /// The tunnel has completed a ping round trip.
     Online { conn: ConnId, since: Instant },
     /// Permanently rejected by the server, or shut down.
@@ -72,30 +72,31 @@ pub(super) enum Stage {
 impl Stage {
     /// Returns `true` for an attempt that counts toward the limit on concurrent attempts.
     pub(super) const fn is_counted(self) -> bool {
-        matches!(self, Self::Trying { slow_at: Some(_), .. })
+        matches!(self, Self::Connecting { slow_at: Some(_), .. })
     }
 }
 
 impl Registration {
-    /// Creates a registration that dials at `now`, or that is inactive if `now` is `None`. `first`
-    /// is the index of the first server address to try.
-    pub(super) fn new(first: usize, now: Option<Instant>) -> Self {
-        let stage = now.map_or(Stage::Inactive, Stage::Waiting);
-        Self { nodes: 1, stage, first, ..Self::default() }
+    /// Creates a registration that dials at `now`, or that is inactive if `now` is `None`.
+    /// `first_address_index` is the index of the first server address to try.
+    pub(super) fn new(first_address_index: usize, now: Option<Instant>) -> Self {
+        let stage = now.map_or(Stage::Inactive, Stage::BackingOff);
+        Self { cluster_size: 1, stage, first_address_index, ..Self::default() }
     }
 
     /// Sets the stage, and returns the previous one.
     pub(super) fn set_stage(&mut self, stage: Stage) -> Stage {
-        self.races &= matches!(stage, Stage::Resolving | Stage::Queued | Stage::Trying { .. });
-        if !matches!(stage, Stage::Trying { .. } | Stage::Waiting(_)) {
-            self.refused = None;
+        self.is_racing &=
+            matches!(stage, Stage::Resolving | Stage::Queued | Stage::Connecting { .. });
+        if !matches!(stage, Stage::Connecting { .. } | Stage::BackingOff(_)) {
+            self.rejected_token_generation = None;
         }
         core::mem::replace(&mut self.stage, stage)
     }
 
     /// Returns `true` if the registration is backing off after a rejected token.
     pub(super) fn waits_for_token(&self) -> bool {
-        matches!(self.stage, Stage::Waiting(_)) && self.refused.is_some()
+        matches!(self.stage, Stage::BackingOff(_)) && self.rejected_token_generation.is_some()
     }
 
     /// Returns `true` if the tunnel has been online for long enough to reset the backoff.
@@ -110,8 +111,8 @@ impl Registration {
     }
 
     /// Returns `true` if the registration has an online or draining tunnel.
-    pub(super) fn serves(&self) -> bool {
-        !self.old.is_empty() || self.is_online()
+    pub(super) fn is_serving(&self) -> bool {
+        !self.draining_tunnels.is_empty() || self.is_online()
     }
 
     /// Returns `true` if the registration is neither online nor trying to connect.
@@ -120,10 +121,10 @@ impl Registration {
     }
 
     /// Returns the delay until the registration dials again, or `None` if it is not reconnecting.
-    pub(super) fn retry(&self, now: Instant) -> Option<Duration> {
+    pub(super) fn retry_delay(&self, now: Instant) -> Option<Duration> {
         match self.stage {
-            Stage::Waiting(until) => Some(until.since(now)),
-            Stage::Resolving | Stage::Queued | Stage::Trying { .. } => Some(Duration::ZERO),
+            Stage::BackingOff(until) => Some(until.since(now)),
+            Stage::Resolving | Stage::Queued | Stage::Connecting { .. } => Some(Duration::ZERO),
             Stage::Inactive | Stage::Online { .. } | Stage::Ended => None,
         }
     }
@@ -131,7 +132,7 @@ impl Registration {
     /// Returns the longest `Retry-After` delay that a server address has sent during the current
     /// attempt.
     pub(super) fn retry_after(&self) -> Duration {
-        if let Stage::Trying { retry_after, .. } = self.stage {
+        if let Stage::Connecting { retry_after, .. } = self.stage {
             retry_after
         } else {
             Duration::ZERO
@@ -141,9 +142,9 @@ impl Registration {
     /// Returns the registration's current connection, whether connecting or online.
     pub(super) fn conn(&self) -> Option<ConnId> {
         match self.stage {
-            Stage::Trying { conn, .. } | Stage::Online { conn, .. } => Some(conn),
+            Stage::Connecting { conn, .. } | Stage::Online { conn, .. } => Some(conn),
             Stage::Inactive
-            | Stage::Waiting(_)
+            | Stage::BackingOff(_)
             | Stage::Resolving
             | Stage::Queued
             | Stage::Ended => None,

@@ -1,13 +1,13 @@
 //! Replaces a tunnel that is still open, because it must move or has stalled, and returns to the
 //! tunnel if the replacement turns out to be unnecessary or impossible.
 
-use super::backoff::{Served, jitter};
+use super::backoff::{ListenerAvailability, jitter};
 use super::redundancy::State;
 use super::registration::{Registration, Stage};
-use super::{Slot, Tunnels};
+use super::{RegistrationId, Tunnels};
+use crate::agent::dns_cache::Waiter;
 use crate::agent::io::{Connection, Io};
 use crate::agent::liveness::Change;
-use crate::agent::names::Waiter;
 use crate::agent::uplinks::Uplink;
 use crate::basics::id::ConnId;
 use crate::basics::prelude::*;
@@ -25,39 +25,47 @@ impl Tunnels {
             let group = self.groups.at(listener);
             let restarts = |one: &Registration| {
                 let attempt = one.conn().and_then(|conn| self.uplinks.get(conn));
-                matches!(one.stage, Stage::Waiting(_))
+                matches!(one.stage, Stage::BackingOff(_))
                     || attempt.is_some_and(Connection::is_dialing)
             };
             for at in group.select(|one| !group.is_online() && restarts(one)) {
                 self.cancel_attempt(io, at);
                 self.get_mut(at).failures = 0;
-                self.wait(io, at, Duration::ZERO);
+                self.schedule_retry(io, at, Duration::ZERO);
             }
         }
     }
 
     /// Reconnects a registration. The old tunnel `conn` keeps serving calls meanwhile.
-    pub(super) fn replace(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
+    pub(super) fn replace(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) {
         self.uplinks.get_mut(conn).into_iter().for_each(Uplink::require_move);
-        io.names.invalidate(self.server);
+        io.dns_cache.invalidate(self.server);
         if self.get(at).conn() != Some(conn) {
             return;
         }
-        self.uplinks.set_due(conn, None);
+        self.uplinks.set_deadline(conn, None);
         let (endpoint, service) = self.group(at).names();
         io.log(LogEvent::Moving { endpoint, service, node: self.uplinks.node(conn) });
         self.start_replacement(io, at, conn);
-        let old = &self.get(at).old;
+        let old = &self.get(at).draining_tunnels;
         if let Some(&oldest) = old.first().filter(|_| old.len() > self.draining_max(at)) {
             self.uplinks.close(io, oldest, Reason::Closed);
         }
     }
 
     /// Replaces a tunnel that has stopped responding, or returns to one that responds again.
-    pub(super) fn on_liveness(&mut self, io: &mut Io, at: Slot, conn: ConnId, change: Change) {
+    pub(super) fn on_liveness(
+        &mut self,
+        io: &mut Io,
+        at: RegistrationId,
+        conn: ConnId,
+        change: Change,
+    ) {
         match change {
             Change::Stalled if io.now() < self.get(at).ignores_stalls_until => {}
-            Change::Stalled | Change::Stranded => self.replace_stalled(io, at, conn),
+            Change::Stalled | Change::StalledAfterNetworkChange => {
+                self.replace_stalled(io, at, conn)
+            }
             Change::Recovered => {
                 self.get_mut(at).ignores_stalls_until = io.now() + FALSE_ALARM_PAUSE;
                 if !self.uplinks.get(conn).is_some_and(Uplink::must_move) {
@@ -69,16 +77,21 @@ impl Tunnels {
 
     /// Counts a failed attempt. Returns `true` if the registration has returned to its old tunnel,
     /// because a quota leaves no room for a second one.
-    pub(super) fn abandon_move(&mut self, io: &mut Io, at: Slot, why: DisconnectReason) -> bool {
+    pub(super) fn abandon_move(
+        &mut self,
+        io: &mut Io,
+        at: RegistrationId,
+        why: DisconnectReason,
+    ) -> bool {
         let is_refused = why == DisconnectReason::Status(StatusCode::TOO_MANY_REQUESTS.as_u16());
-        let Registration { refused_moves, old, .. } = self.get_mut(at);
+        let Registration { refused_moves, draining_tunnels, .. } = self.get_mut(at);
         *refused_moves = if is_refused { refused_moves.saturating_add(1) } else { 0 };
-        let conn = old.last().copied().filter(|_| *refused_moves >= REFUSED_MOVES_MAX);
+        let conn = draining_tunnels.last().copied().filter(|_| *refused_moves >= REFUSED_MOVES_MAX);
         conn.is_some_and(|conn| !self.group(at).is_online() && self.restore(io, at, conn))
     }
 
     /// Resumes an abandoned move, because a new node may have room.
-    pub(super) fn retry_move(&mut self, io: &mut Io, at: Slot) {
+    pub(super) fn retry_move(&mut self, io: &mut Io, at: RegistrationId) {
         if let Some(conn) = self.get(at).conn()
             && self.uplinks.get(conn).is_some_and(Uplink::must_move)
         {
@@ -86,17 +99,17 @@ impl Tunnels {
         }
     }
 
-    fn replace_stalled(&mut self, io: &mut Io, at: Slot, conn: ConnId) {
+    fn replace_stalled(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) {
         let registration = self.get(at);
         // A stall may be a false alarm, so it never closes an older tunnel to make room.
         if registration.conn() != Some(conn)
             || !registration.is_online()
-            || registration.old.len() >= 2 * self.draining_max(at)
+            || registration.draining_tunnels.len() >= 2 * self.draining_max(at)
         {
             return;
         }
-        let (node, server) = (registration.node.clone(), self.server_of(at));
-        io.names.invalidate(self.server);
+        let (node, server) = (registration.node.clone(), self.describe_server(at));
+        io.dns_cache.invalidate(self.server);
         let retry = self.start_replacement(io, at, conn);
         if self.group(at).is_online() {
             let ((endpoint, service), why) =
@@ -108,7 +121,7 @@ impl Tunnels {
     }
 
     /// Makes `conn` an old tunnel, and returns the delay until its replacement is dialed.
-    fn start_replacement(&mut self, io: &mut Io, at: Slot, conn: ConnId) -> Duration {
+    fn start_replacement(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) -> Duration {
         let other_online = self.group(at).others(at).any(Registration::is_online);
         if !other_online {
             self.make_sole_dialer(io, at);
@@ -117,16 +130,20 @@ impl Tunnels {
         let registration = self.get_mut(at);
         registration.extra = false;
         registration.refused_moves = 0;
-        registration.old.push(conn);
+        registration.draining_tunnels.push(conn);
         registration.node = String::new();
         let wait = if registration.is_stable(io) {
             registration.failures = 0;
             jitter(&mut io.rng, io.limits.backoff_min)
         } else {
-            let served = if other_online { Served::ByOther } else { Served::ByDraining };
+            let served = if other_online {
+                ListenerAvailability::Online
+            } else {
+                ListenerAvailability::Draining
+            };
             registration.backoff(&mut io.rng, &io.limits, Duration::ZERO, served)
         };
-        self.wait(io, at, wait);
+        self.schedule_retry(io, at, wait);
         if other_online {
             self.schedule_drain(io, at);
         }
@@ -135,38 +152,38 @@ impl Tunnels {
 
     /// Makes the old tunnel `conn` the current one again, if it still serves and no replacement can
     /// have received calls. Returns whether it did.
-    fn restore(&mut self, io: &mut Io, at: Slot, conn: ConnId) -> bool {
+    fn restore(&mut self, io: &mut Io, at: RegistrationId, conn: ConnId) -> bool {
         let (group, registration) = (self.group(at), self.get(at));
         let Some(uplink) = self.uplinks.get(conn) else { return false };
         if group.state != State::Active
-            || !registration.old.contains(&conn)
+            || !registration.draining_tunnels.contains(&conn)
             || !uplink.receives_calls()
             || registration.conn().is_some_and(|new| self.uplinks.tunnel(new).is_some())
             || group.has_tunnel_to(&self.uplinks, at, uplink.instance)
         {
             return false;
         }
-        let nodes = uplink.nodes;
+        let nodes = uplink.cluster_size;
         let rtt = self.uplinks.tunnel(conn).and_then(|tunnel| tunnel.rpc().min_rtt());
         self.cancel_attempt(io, at);
         let registration = self.get_mut(at);
-        registration.old.retain(|old| *old != conn);
-        (registration.dialed, registration.nodes) = (io.peer(conn), nodes);
+        registration.draining_tunnels.retain(|old| *old != conn);
+        (registration.last_dialed, registration.cluster_size) = (io.peer(conn), nodes);
         self.set_online(io, at, conn, rtt.unwrap_or_default());
         true
     }
 
     /// Ends a registration's connection attempt, if any. The caller must then set another stage.
-    fn cancel_attempt(&mut self, io: &mut Io, at: Slot) {
+    fn cancel_attempt(&mut self, io: &mut Io, at: RegistrationId) {
         match self.get(at).stage {
-            Stage::Trying { conn, .. } => _ = self.uplinks.remove(io, conn),
-            Stage::Queued => self.dials.retain(|queued| *queued != at),
-            Stage::Resolving => io.names.leave(self.server, Waiter::Registration(at)),
-            Stage::Inactive | Stage::Waiting(_) | Stage::Online { .. } | Stage::Ended => {}
+            Stage::Connecting { conn, .. } => _ = self.uplinks.remove(io, conn),
+            Stage::Queued => self.dial_queue.retain(|queued| *queued != at),
+            Stage::Resolving => io.dns_cache.remove_waiter(self.server, Waiter::Registration(at)),
+            Stage::Inactive | Stage::BackingOff(_) | Stage::Online { .. } | Stage::Ended => {}
         }
     }
 
-    fn draining_max(&self, at: Slot) -> usize {
+    fn draining_max(&self, at: RegistrationId) -> usize {
         if self.group(at).tcp.is_some() { DRAINING_TCP_MAX } else { DRAINING_MAX }
     }
 }

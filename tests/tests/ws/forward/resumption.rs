@@ -137,9 +137,9 @@ fn shutdown_is_stranded_only_after_the_client_has_ended_without_undelivered_data
             rig.input(Input::Eof { conn: client });
         }
         rig.input(Input::Letter(Message::Drain));
-        assert!(!rig.machine.is_stranded());
+        assert!(!rig.machine.only_awaits_unreachable_server());
         (0..4).for_each(|_| rig.wait(SECOND));
-        assert_eq!(rig.machine.is_stranded(), expected);
+        assert_eq!(rig.machine.only_awaits_unreachable_server(), expected);
     }
 }
 

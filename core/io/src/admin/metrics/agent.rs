@@ -22,7 +22,7 @@ impl Collector for Scrape {
         page.process("pico_agent_build", build_info)?;
         page.dropped_datagrams("pico_agent_udp_datagrams_dropped")?;
         let help = "1 if the agent is ready, otherwise 0.";
-        page.gauge("pico_agent_ready", help, status.obstacle().is_none().into())?;
+        page.gauge("pico_agent_ready", help, status.not_ready_reason().is_none().into())?;
         let help = "1 if the agent is draining, otherwise 0.";
         page.gauge("pico_agent_draining", help, status.draining.into())?;
         let help = "1 if the agent is paused, otherwise 0.";
@@ -41,7 +41,7 @@ impl Collector for Scrape {
 
         let outcomes = &status.outcomes;
         let help = "Requests that received a complete response from a service.";
-        page.counter("pico_agent_requests_answered", help, outcomes.answered)?;
+        page.counter("pico_agent_requests_answered", help, outcomes.completed)?;
         let help = "Requests that ended without a complete service response, by code.";
         page.by_code("pico_agent_requests_failed", help, &outcomes.failed)?;
         let help = "Requests currently in flight.";

@@ -48,9 +48,9 @@ impl Agent {
     pub(super) fn apply_headers(&self, index: usize, listener: &mut ListenerOptions) {
         let own = self.listener_headers.get(&index);
         listener.headers =
-            own.map_or_else(|| self.headers.clone(), |it| it.inheriting(&self.headers));
+            own.map_or_else(|| self.headers.clone(), |it| it.merged_with_parent(&self.headers));
         for route in &mut listener.routes {
-            route.backend.headers = route.backend.headers.inheriting(&listener.headers);
+            route.backend.headers = route.backend.headers.merged_with_parent(&listener.headers);
         }
     }
 }
@@ -63,7 +63,8 @@ pub(super) fn is_key(name: &str) -> bool {
 /// Returns a warning if anyone can use the credentials that a listener adds to requests.
 pub(super) fn warning(listener: &ListenerOptions) -> Option<String> {
     let routes = listener.routes.iter().map(|route| &route.backend.headers);
-    let logs_in = routes.chain([&listener.headers]).any(|rules| rules.sends("authorization"));
+    let logs_in =
+        routes.chain([&listener.headers]).any(|rules| rules.sets_request_header("authorization"));
     let is_public = listener.rule.as_ref().is_none_or(|rule| {
         let is_open =
             rule.authentication == Authentication::Public || !rule.public_paths.is_empty();

@@ -37,8 +37,8 @@ impl ServiceHealth {
                 self.check.interval = interval;
             }
             "health-check-timeout" => self.check.timeout = positive(text)?,
-            "health-check-failures" => self.check.failures = count(text, THRESHOLD_MAX)?,
-            "health-check-successes" => self.check.successes = count(text, THRESHOLD_MAX)?,
+            "health-check-failures" => self.check.unhealthy_threshold = count(text, THRESHOLD_MAX)?,
+            "health-check-successes" => self.check.healthy_threshold = count(text, THRESHOLD_MAX)?,
             _ => unreachable!("{name} is not a health check key"),
         }
         Ok(())

@@ -199,7 +199,9 @@ impl Agent {
             (transport, Some(draft.http_version.to_protocol(http2)));
         (backend.host_header, backend.headers) = (draft.host_header, draft.headers);
         draft.forwarding.apply_to_backend(backend);
-        backend.check(&self.settings.listeners[index].endpoint).map_err(|why| why.to_string())?;
+        backend
+            .validate(&self.settings.listeners[index].endpoint)
+            .map_err(|why| why.to_string())?;
         Ok(Route { options, folder: None })
     }
 

@@ -17,14 +17,14 @@ use crate::proxy::call::{Record, ResponseProgress};
 /// The interface through which service connections answer calls. It hides the tunnels.
 ///
 /// The methods ignore a call that has finished, because a service can keep sending after that.
-pub(crate) struct Callers<'a> {
+pub(crate) struct CallContext<'a> {
     pub(crate) io: &'a mut Io,
     pub(crate) calls: &'a mut Calls,
     pub(super) uplinks: &'a mut Uplinks,
     pub(in crate::agent) listeners: &'a mut Listeners,
 }
 
-impl<'a> Callers<'a> {
+impl<'a> CallContext<'a> {
     pub(crate) const fn new(
         io: &'a mut Io,
         calls: &'a mut Calls,
@@ -47,8 +47,8 @@ impl<'a> Callers<'a> {
     }
 
     /// Returns credit to the caller for request bytes that were written to the service.
-    pub(crate) fn taken(&mut self, id: CallId, count: usize) {
-        let credit = self.calls.get_mut(id).map_or(0, |call| call.request.count_taken(count));
+    pub(crate) fn return_credit(&mut self, id: CallId, count: usize) {
+        let credit = self.calls.get_mut(id).map_or(0, |call| call.request.count_written(count));
         if credit > 0 {
             self.send(id, StreamEvent::Credit(credit));
         }
@@ -57,7 +57,7 @@ impl<'a> Callers<'a> {
     /// Finishes a call whose response is complete, without waiting for the rest of the request.
     pub(crate) fn stop_request(&mut self, id: CallId) {
         if self.calls.get_mut(id).is_some_and(|call| call.response == ResponseProgress::Ended) {
-            self.release_end(id);
+            self.send_deferred_end(id);
             self.send(id, STOP_SENDING);
             self.finish(id, None);
         }
@@ -85,16 +85,16 @@ impl<'a> Callers<'a> {
         let reason = if has_departed { Reason::Canceled } else { reason };
         let has_left = reason == Reason::Canceled || reason == Reason::Closed && is_open;
         let failure = Some(reason).filter(|_| !(call.is_open_ended && has_left));
-        self.calls.conclude(self.io, id, &mut call, failure);
-        self.log(call.record, call.route.listener, failure);
+        self.calls.record_outcome(self.io, id, &mut call, failure);
+        self.log(call.log_record, call.route.listener, failure);
     }
 
     /// Removes a finished call and emits its access log event.
     pub(crate) fn finish(&mut self, id: CallId, reason: Option<Reason>) {
-        self.release_end(id);
+        self.send_deferred_end(id);
         if let Some(mut call) = self.calls.remove(id) {
-            self.calls.conclude(self.io, id, &mut call, reason);
-            self.log(call.record, call.route.listener, reason);
+            self.calls.record_outcome(self.io, id, &mut call, reason);
+            self.log(call.log_record, call.route.listener, reason);
         }
     }
 
@@ -118,7 +118,7 @@ impl<'a> Callers<'a> {
 
     /// Ends a TCP call whose service has reset its connection. The node gets the reason that all
     /// versions know, and translates it.
-    pub(crate) fn service_reset(&mut self, id: CallId) {
+    pub(crate) fn on_service_reset(&mut self, id: CallId) {
         self.send(id, StreamEvent::Reset(Reset { reason: Reason::ConnectionLost, started: true }));
         self.finish(id, Some(Reason::ServiceReset));
     }

@@ -7,7 +7,7 @@ use super::calls::CallId;
 use super::listeners::ListenerKey;
 use super::message::Message;
 use super::settings::socket_of;
-use super::tunnels::Slot;
+use super::tunnels::RegistrationId;
 use crate::basics::id::QueryId;
 use crate::basics::prelude::*;
 use crate::basics::sorted_map::SortedMap;
@@ -17,14 +17,14 @@ use core::net::Ipv4Addr;
 
 /// The DNS cache for the names of an agent's server and services.
 #[derive(Debug, Default)]
-pub(super) struct Names {
-    all: SortedMap<NameId, Name>,
+pub(super) struct DnsCache {
+    all: SortedMap<NameId, CacheEntry>,
     ids: SortedMap<(String, u16), NameId>,
-    /// The number of calls to [`Names::add`] so far, which is the ID of the next new entry.
-    added: u64,
+    /// The number of calls to [`DnsCache::add`] so far, which is the ID of the next new entry.
+    next_id: u64,
     /// The lookups in progress.
     lookups: SortedMap<QueryId, NameId>,
-    asks: u64,
+    lookup_count: u64,
     /// The timeout of a lookup for a name that has no addresses yet.
     timeout: Duration,
     /// A random number that selects the first address to try, so that agents do not all connect to
@@ -40,7 +40,7 @@ pub(super) struct NameId(u64);
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Waiter {
     /// A registration that needs the server's addresses to open its tunnel.
-    Registration(Slot),
+    Registration(RegistrationId),
     /// A call that needs its service's addresses.
     Call(CallId),
     /// A health check that needs its service's addresses.
@@ -55,7 +55,7 @@ pub(super) type Resolved = Result<bool, Fault>;
 
 /// The outcome of a DNS lookup, or of waiting for one.
 #[derive(Debug)]
-pub(super) struct Answer {
+pub(super) struct LookupOutcome {
     pub(super) name: NameId,
     /// The operations that waited for the lookup, in arrival order.
     pub(super) waiters: Vec<Waiter>,
@@ -67,14 +67,14 @@ pub(super) struct Answer {
 }
 
 #[derive(Default, Debug)]
-struct Name {
+struct CacheEntry {
     host: String,
     port: u16,
-    /// The number of calls to [`Names::add`] that have not been released.
-    users: usize,
+    /// The number of calls to [`DnsCache::add`] that have not been released.
+    ref_count: usize,
     addresses: Vec<SocketAddr>,
     /// The index of the address that connections to a service try first.
-    first: usize,
+    first_address_index: usize,
     /// Whether a new connection must wait for a lookup, because the addresses are missing, have all
     /// failed, or are no longer being refreshed.
     stale: bool,
@@ -84,7 +84,7 @@ struct Name {
     lookup: Lookup,
     waiters: Vec<Waiter>,
     /// When the waiters continue with the stale addresses, if there are any.
-    fall_back: Option<Instant>,
+    use_stale_at: Option<Instant>,
 }
 
 /// The state of a name's lookups.
@@ -101,7 +101,7 @@ enum Lookup {
     Running(QueryId, Instant),
 }
 
-impl Names {
+impl DnsCache {
     /// Creates an empty cache. `rotation` is a random number that selects the first address to try.
     pub(super) fn new(rotation: u64, timeout: Duration) -> Self {
         Self { timeout, rotation, ..Self::default() }
@@ -109,30 +109,30 @@ impl Names {
 
     /// Returns the ID of the entry for `host` and `port`, creating the entry if needed.
     pub(super) fn add(&mut self, host: &str, port: u16) -> NameId {
-        let id = *self.ids.entry((host.into(), port)).or_insert(NameId(self.added));
-        self.added += 1;
+        let id = *self.ids.entry((host.into(), port)).or_insert(NameId(self.next_id));
+        self.next_id += 1;
         let literal = match socket_of(host) {
             // Nothing can listen at this placeholder, in case that a driver ignores the path.
             Some(_) => Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
             None => host.parse::<IpAddr>().ok().map(|ip| SocketAddr::new(ip, port)),
         };
-        let name = self.all.entry(id).or_insert_with(|| Name {
+        let name = self.all.entry(id).or_insert_with(|| CacheEntry {
             host: host.into(),
             port,
             addresses: literal.into_iter().collect(),
             stale: literal.is_none(),
             lookup: if literal.is_some() { Lookup::Never } else { Lookup::OnDemand },
-            ..Name::default()
+            ..CacheEntry::default()
         });
-        name.users += 1;
+        name.ref_count += 1;
         id
     }
 
     /// Undoes one [`add`](Self::add). Returns `true` if that removed the entry.
     pub(super) fn release(&mut self, id: NameId) -> bool {
         let name = self.name_mut(id);
-        name.users -= 1;
-        if name.users > 0 {
+        name.ref_count -= 1;
+        if name.ref_count > 0 {
             return false;
         }
         let key = (core::mem::take(&mut name.host), name.port);
@@ -154,7 +154,7 @@ impl Names {
 
     /// Records `waiter` to be resumed when the lookup of `id` completes. If none is in progress,
     /// returns the action that starts one.
-    pub(super) fn wait(
+    pub(super) fn add_waiter(
         &mut self,
         now: Instant,
         id: NameId,
@@ -163,13 +163,13 @@ impl Names {
         let name = self.name_mut(id);
         name.waiters.push(waiter);
         if !name.addresses.is_empty() {
-            name.fall_back.get_or_insert(now + STALE_WAIT);
+            name.use_stale_at.get_or_insert(now + STALE_WAIT);
         }
         (!matches!(name.lookup, Lookup::Running(..))).then(|| self.start(now, id))
     }
 
     /// Removes `waiter` from the operations that are waiting for the DNS lookup of the name `id`.
-    pub(super) fn leave(&mut self, id: NameId, waiter: Waiter) {
+    pub(super) fn remove_waiter(&mut self, id: NameId, waiter: Waiter) {
         self.name_mut(id).waiters.retain(|w| *w != waiter);
     }
 
@@ -184,38 +184,39 @@ impl Names {
     /// but an address that does not answer would delay every connection.
     pub(super) fn record_failure(&mut self, id: NameId, index: usize, fault: Fault) {
         if matches!(fault, Fault::TimedOut | Fault::Unreachable) {
-            self.skip(id, index);
+            self.skip_address(id, index);
         }
     }
 
     /// Makes new connections to a service start with the address after the one at `index`.
-    pub(super) fn skip(&mut self, id: NameId, index: usize) {
+    pub(super) fn skip_address(&mut self, id: NameId, index: usize) {
         let name = self.name_mut(id);
-        name.first = (index + 1) % name.addresses.len().clamp(1, TRIED_MAX);
+        name.first_address_index = (index + 1) % name.addresses.len().clamp(1, TRIED_MAX);
     }
 
     /// Stores the driver's result for a lookup. Returns `None` if that lookup is no longer in
     /// progress.
-    pub(super) fn answered(
+    pub(super) fn on_resolved(
         &mut self,
         now: Instant,
         ask: QueryId,
         result: Result<Vec<SocketAddr>, Fault>,
-    ) -> Option<Answer> {
+    ) -> Option<LookupOutcome> {
         let id = self.lookups.remove(&ask)?;
-        Some(self.name_mut(id).conclude(now, id, result))
+        Some(self.name_mut(id).finish_lookup(now, id, result))
     }
 
     /// Fails the lookup of `id` if it has timed out, or stops waiting for a slow lookup.
-    pub(super) fn expire(&mut self, now: Instant, id: NameId) -> Option<Answer> {
+    pub(super) fn expire(&mut self, now: Instant, id: NameId) -> Option<LookupOutcome> {
         let name = self.name_mut(id);
         match name.lookup {
             Lookup::Running(ask, give_up) if give_up <= now => {
-                self.answered(now, ask, Err(Fault::TimedOut))
+                self.on_resolved(now, ask, Err(Fault::TimedOut))
             }
-            Lookup::Never | Lookup::OnDemand | Lookup::Scheduled(_) | Lookup::Running(..) => {
-                name.fall_back.is_some_and(|at| at <= now).then(|| name.resume(id, Ok(false)))
-            }
+            Lookup::Never | Lookup::OnDemand | Lookup::Scheduled(_) | Lookup::Running(..) => name
+                .use_stale_at
+                .is_some_and(|at| at <= now)
+                .then(|| name.resume_waiters(id, Ok(false))),
         }
     }
 
@@ -238,13 +239,13 @@ impl Names {
     }
 
     /// Returns `true` if `address` is one of the addresses of `id`.
-    pub(super) fn has(&self, id: NameId, address: SocketAddr) -> bool {
+    pub(super) fn has_address(&self, id: NameId, address: SocketAddr) -> bool {
         self.name(id).addresses.contains(&address)
     }
 
     /// Returns the index of the address that a new connection to a service tries first.
-    pub(super) fn first(&self, id: NameId) -> usize {
-        self.name(id).first
+    pub(super) fn first_address_index(&self, id: NameId) -> usize {
+        self.name(id).first_address_index
     }
 
     /// Returns the index at which UDP starts. It cannot race addresses, and most services use IPv4.
@@ -254,8 +255,9 @@ impl Names {
 
     /// Makes new UDP flows use the next address, if they use the address that has refused one.
     pub(super) fn on_refused(&mut self, id: NameId, address: SocketAddr) {
-        if self.address(id, self.first(id) + self.first_ipv4(id), 0) == Some(address) {
-            self.skip(id, self.first(id));
+        if self.address(id, self.first_address_index(id) + self.first_ipv4(id), 0) == Some(address)
+        {
+            self.skip_address(id, self.first_address_index(id));
         }
     }
 
@@ -288,38 +290,39 @@ impl Names {
         match name.lookup {
             Lookup::Never | Lookup::OnDemand => None,
             Lookup::Scheduled(at) | Lookup::Running(_, at) => {
-                Some(name.fall_back.map_or(at, |fall_back| fall_back.min(at)))
+                Some(name.use_stale_at.map_or(at, |fall_back| fall_back.min(at)))
             }
         }
     }
 
     fn start(&mut self, now: Instant, id: NameId) -> Action<Message> {
-        let (ask, timeout) = (QueryId(self.asks), self.timeout);
-        self.asks += 1;
+        let (ask, timeout) = (QueryId(self.lookup_count), self.timeout);
+        self.lookup_count += 1;
         self.lookups.insert(ask, id);
         let name = self.name_mut(id);
         // Nothing waits long for a refresh, so give the resolver time to try its other servers.
-        let timeout = if name.addresses.is_empty() { timeout } else { timeout.max(REFRESH) };
+        let timeout =
+            if name.addresses.is_empty() { timeout } else { timeout.max(REFRESH_INTERVAL) };
         name.lookup = Lookup::Running(ask, now + timeout);
         Action::Resolve { ask, host: name.host.clone(), port: name.port }
     }
 
-    fn name(&self, id: NameId) -> &Name {
+    fn name(&self, id: NameId) -> &CacheEntry {
         self.all.get(&id).expect("a name is released after its last use")
     }
 
-    fn name_mut(&mut self, id: NameId) -> &mut Name {
+    fn name_mut(&mut self, id: NameId) -> &mut CacheEntry {
         self.all.get_mut(&id).expect("a name is released after its last use")
     }
 }
 
-impl Name {
-    fn conclude(
+impl CacheEntry {
+    fn finish_lookup(
         &mut self,
         now: Instant,
         id: NameId,
         result: Result<Vec<SocketAddr>, Fault>,
-    ) -> Answer {
+    ) -> LookupOutcome {
         let fault = match result {
             Ok(addresses) if !addresses.is_empty() => return self.update(now, id, addresses),
             Ok(_) => Fault::NoSuchHost,
@@ -327,18 +330,26 @@ impl Name {
         };
         if self.addresses.is_empty() {
             self.lookup = Lookup::OnDemand;
-            return self.resume(id, Err(fault));
+            return self.resume_waiters(id, Err(fault));
         }
         // The system resolver reports an outage like an unknown name, so keep the addresses after
         // any error.
         self.lookup = Lookup::Scheduled(now + REFRESH_RETRY);
         let is_new = !core::mem::replace(&mut self.failing, true);
-        Answer { outage: is_new.then(|| (self.host.clone(), fault)), ..self.resume(id, Ok(false)) }
+        LookupOutcome {
+            outage: is_new.then(|| (self.host.clone(), fault)),
+            ..self.resume_waiters(id, Ok(false))
+        }
     }
 
-    fn update(&mut self, now: Instant, id: NameId, mut addresses: Vec<SocketAddr>) -> Answer {
+    fn update(
+        &mut self,
+        now: Instant,
+        id: NameId,
+        mut addresses: Vec<SocketAddr>,
+    ) -> LookupOutcome {
         addresses.truncate(ADDRESSES_MAX);
-        (self.lookup, self.failing) = (Lookup::Scheduled(now + REFRESH), false);
+        (self.lookup, self.failing) = (Lookup::Scheduled(now + REFRESH_INTERVAL), false);
         let removed: Vec<_> =
             self.addresses.iter().copied().filter(|old| !addresses.contains(old)).collect();
         // Ignore a new order, which would make an attempt in progress skip addresses. A long list
@@ -347,20 +358,20 @@ impl Name {
         if changed || addresses.len() > TRIED_MAX {
             self.addresses = addresses;
         }
-        Answer { removed, ..self.resume(id, Ok(changed)) }
+        LookupOutcome { removed, ..self.resume_waiters(id, Ok(changed)) }
     }
 
     /// Ends the wait for a lookup.
-    fn resume(&mut self, id: NameId, result: Resolved) -> Answer {
-        (self.stale, self.fall_back) = (result.is_err(), None);
+    fn resume_waiters(&mut self, id: NameId, result: Resolved) -> LookupOutcome {
+        (self.stale, self.use_stale_at) = (result.is_err(), None);
         let waiters = core::mem::take(&mut self.waiters);
-        Answer { name: id, waiters, result, removed: Vec::new(), outage: None }
+        LookupOutcome { name: id, waiters, result, removed: Vec::new(), outage: None }
     }
 }
 
 /// The interval between lookups of a name. The system resolver does not report TTLs, so this is
 /// about as long as a typical resolver caches addresses.
-const REFRESH: Duration = Duration::from_secs(30);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(30);
 /// The delay before a failed refresh is retried.
 const REFRESH_RETRY: Duration = Duration::from_secs(5);
 /// How long a name is refreshed after its last use. Idle connections close sooner.

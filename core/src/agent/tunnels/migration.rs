@@ -7,36 +7,38 @@ use core::time::Duration;
 
 /// Limits how often DNS changes move tunnels.
 #[derive(Default, Debug)]
-pub(super) struct Moves {
+pub(super) struct MigrationLimiter {
     /// Whether a tunnel may lead to an address that has been removed.
-    wanted: bool,
+    is_pending: bool,
     not_before: Instant,
 }
 
 impl Tunnels {
     /// Handles the outcome of a lookup of the server's name, which may have `lost_addresses`.
-    pub(crate) fn follow_server(&mut self, io: &mut Io, lost_addresses: bool) {
-        if self.active > 0 {
-            io.touch(self.server);
+    pub(crate) fn on_server_resolved(&mut self, io: &mut Io, lost_addresses: bool) {
+        if self.active_listeners > 0 {
+            io.touch_name(self.server);
         }
         // With a proxy, the addresses are the proxy's and do not determine the node.
-        self.moves.wanted |= lost_addresses && self.proxy.is_none();
-        if io.now() < self.moves.not_before || !core::mem::take(&mut self.moves.wanted) {
+        self.migration_limiter.is_pending |= lost_addresses && self.proxy.is_none();
+        if io.now() < self.migration_limiter.not_before
+            || !core::mem::take(&mut self.migration_limiter.is_pending)
+        {
             return;
         }
         for listener in self.listeners() {
             for at in self.groups.at(listener).select(|_| true) {
                 let registration = self.get(at);
                 let Some(conn) = registration.conn() else { continue };
-                if io.peer(conn).is_none_or(|peer| io.names.has(self.server, peer)) {
+                if io.peer(conn).is_none_or(|peer| io.dns_cache.has_address(self.server, peer)) {
                     continue;
                 }
                 // The number of draining tunnels is limited, so another could abort their calls.
-                if registration.is_online() && registration.old.is_empty() {
-                    self.moves.not_before = io.now() + INTERVAL_MIN;
+                if registration.is_online() && registration.draining_tunnels.is_empty() {
+                    self.migration_limiter.not_before = io.now() + INTERVAL_MIN;
                     self.replace(io, at, conn);
                 } else {
-                    self.moves.wanted = true;
+                    self.migration_limiter.is_pending = true;
                 }
             }
         }

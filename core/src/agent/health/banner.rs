@@ -10,13 +10,13 @@ use bytes::Buf as _;
 /// Sends the PROXY header, if any, and reads until the service closes the connection. Closing with
 /// an unread greeting would cause a TCP reset, which services log as an error.
 #[derive(Debug)]
-pub(super) struct Greeting {
+pub(super) struct BannerReader {
     pub(super) outbox: Outbox,
     /// The number of bytes that may still be read.
     pub(super) capacity: usize,
 }
 
-impl Greeting {
+impl BannerReader {
     pub(super) fn new(header: Option<ProxyProtocol>, service: SocketAddr) -> Self {
         let mut outbox = Outbox::new();
         match header {
@@ -53,7 +53,7 @@ impl Prefix {
     }
 
     /// Returns whether the service is known to block hosts that connect without logging in.
-    pub(super) fn penalizes_checks(&self) -> bool {
+    pub(super) fn blocks_probing_hosts(&self) -> bool {
         // A short MySQL packet with sequence number 0: a version 10 handshake, or an error.
         let is_mysql = matches!(self.0.as_slice(), [_, 0, 0, 0, 10 | 0xff]);
         is_mysql || self.0.starts_with(b"SSH-")

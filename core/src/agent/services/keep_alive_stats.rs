@@ -10,32 +10,32 @@ use core::time::Duration;
 
 /// The observed keep-alive behavior of a service (RFC 9112, section 9.3).
 #[derive(Default, Debug)]
-pub(super) struct Persistence {
+pub(super) struct KeepAliveStats {
     /// The longest time for which a connection was seen to be idle and still open.
-    survived: Duration,
+    longest_idle: Duration,
     /// The most recent close of an idle connection by the service: when this observation expires,
     /// and how long the connection had been idle.
-    ended: Option<(Instant, Duration)>,
+    last_idle_close: Option<(Instant, Duration)>,
     /// Whether the service has ever responded to a second request on the same connection.
     pub(super) reuses_connections: bool,
 }
 
-impl Persistence {
+impl KeepAliveStats {
     /// Records that a connection was still open after being idle for `idle`.
-    pub(super) fn survived(&mut self, idle: Duration) {
-        self.survived = self.survived.max(idle);
+    pub(super) fn record_idle_survival(&mut self, idle: Duration) {
+        self.longest_idle = self.longest_idle.max(idle);
     }
 
     /// Records that the service closed a connection that had been idle for the duration `idle`.
     /// `lost` is set if a request was lost as a result. The close is ignored if the service
     /// recently closed a connection after a much shorter idle time.
-    pub(super) fn ended(&mut self, now: Instant, idle: Duration, lost: bool) {
+    pub(super) fn record_idle_close(&mut self, now: Instant, idle: Duration, lost: bool) {
         let until =
             now + if lost && !self.reuses_connections { NO_KEEP_ALIVE_TTL } else { CLOSE_TTL };
-        match self.ended.filter(|(until, _)| now < *until) {
+        match self.last_idle_close.filter(|(until, _)| now < *until) {
             Some((_, soonest)) if idle > soonest.saturating_add(SLOW_CLOSE) => {}
-            Some((longer, _)) => self.ended = Some((until.max(longer), idle)),
-            None => self.ended = Some((until, idle)),
+            Some((longer, _)) => self.last_idle_close = Some((until.max(longer), idle)),
+            None => self.last_idle_close = Some((until, idle)),
         }
     }
 
@@ -44,7 +44,8 @@ impl Persistence {
     pub(super) fn is_safe_to_reuse(&self, now: Instant, idle: Duration) -> bool {
         let twice = idle.saturating_mul(2);
         let lasts = |span: Duration| span >= twice.saturating_add(SLOW_CLOSE);
-        lasts(self.survived) && self.ended.is_none_or(|(until, idle)| now >= until || lasts(idle))
+        lasts(self.longest_idle)
+            && self.last_idle_close.is_none_or(|(until, idle)| now >= until || lasts(idle))
     }
 }
 
